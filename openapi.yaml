@@ -13,7 +13,7 @@ info:
 
     **Retrying.** Give every transaction an `id` (or the header `Idempotency-Key`) and repeat the very same request as often
     as you like: it is executed once, and later answers say `"replayed": true` and carry `Idempotency-Replayed: true`. The same
-    id with other content is refused with 422 `idempotency_mismatch`. Without an id of yours, a repeated request is a second
+    id with other content is refused with 422 `idempotency_mismatch`. Both hold after any change of the kinds. Without an id of yours, a repeated request is a second
     transaction.
 
     **States.** `state` is about the local transaction, `delivery` about the message. No answer claims more than is known.
@@ -1524,7 +1524,7 @@ paths:
                     fallback: reject
                     body: payload
                     batch: false
-                    fixed_tag: false
+                    fixed_tag: true
                     immunity_ms: null
                     timeout_ms: 5000
                     result_limit: 65536
@@ -1636,6 +1636,9 @@ paths:
       security: [{}, {bearer: []}]
       tags: [operations]
       summary: This document
+      description: |
+        If the service has keys, only a key with the scope `read` gets the endpoints and schemas of the kinds that it may use. All other requests get
+        the general API.
       responses:
         '200':
           description: The OpenAPI document.
@@ -1927,7 +1930,7 @@ components:
       type: [string, 'null']
       description: |
         RocketMQ tag, by which consumers filter, instead of the kind's own. At most 127 bytes; without `||`, ASCII spaces at its
-        ends, and the characters U+0000 to U+0002; not `*`. A kind with `fixed_tag` accepts only its own tag.
+        ends, and the characters U+0000 to U+0002; not `*`. A kind with `fixed_tag` accepts only its own tag; that is the default on a topic with tags.
       maxLength: 127
       pattern: "^(\\||[^*|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02\\t-\\r ]\\||\\|[^|\\x00-\\x02]\\||([^|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02])\\|?([^|\\x00-\\x02]\\|?)*([^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02]\\|))?$"
       example: created
@@ -2190,7 +2193,9 @@ components:
         route:
           oneOf: [{$ref: '#/components/schemas/Route'}, {type: 'null'}]
         result:
-          description: The JSON that the local transaction returned; at most the kind's `result_limit` bytes.
+          description: |
+            The JSON that the local transaction returned; at most the kind's `result_limit` bytes. If a message has the result as its body, it is null
+            for keys without the scope `read:payload`, except in answers to the request or decision that made it.
         payload:
           description: |
             The message's body. Only in answers of `GET /v1/transactions/{id}`, and only to keys with the scope `read:payload`; null where it is not

@@ -361,6 +361,7 @@ CREATE TABLE txsvc.transactions (
     deliver_at timestamp with time zone,
     cancelled_in xid8,
     requested_at timestamp with time zone,
+    path text,
     CONSTRAINT transactions_pkey PRIMARY KEY (id)
 );
 ALTER TABLE txsvc.transactions SET (
@@ -1282,6 +1283,15 @@ BEGIN
     RAISE EXCEPTION '%', number USING ERRCODE = 'TX014';
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.refuse_missing_result()
+ RETURNS json
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RAISE EXCEPTION 'the local transaction has no result, which the message needs (body: result)'
+        USING ERRCODE = 'TX013';
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.refuse_result(bytes integer, most integer)
  RETURNS json
  LANGUAGE plpgsql
@@ -1850,6 +1860,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142}'::bigint[]), true;
 
 RESET check_function_bodies;

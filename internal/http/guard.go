@@ -107,6 +107,25 @@ func (g *guard) handleAny(h reply.Handler, scopes []access.Scope, limits ...rout
 	}
 }
 
+// handleDocument answers /openapi.yaml. Kinds and their schemas need the scope
+// read, as in GET /v1/kinds. All other requests get the general API, unless that
+// needs a key too.
+func (g *guard) handleDocument(service *serviceHandlers) http.HandlerFunc {
+	withKinds := g.handle(access.ScopeRead, service.openAPI)
+	if g.Access.DocumentKey {
+		return withKinds
+	}
+
+	general := g.answer(service.generalAPI)
+	return func(w http.ResponseWriter, r *http.Request) {
+		if p, err := g.Access.Identify(r); err == nil && p.May(access.ScopeRead) {
+			withKinds(w, r)
+		} else {
+			general(w, r)
+		}
+	}
+}
+
 // refuse answers before the body has arrived. Then it reads the rest of the
 // body, up to the largest allowed size, because a client that first writes
 // everything would otherwise see a broken connection and not the answer.

@@ -69,8 +69,8 @@ func addRoutes(r chi.Router, c *Config) error {
 	sendLimits := routeLimits{use: access.UseBegin, checkOverload: c.Overload.Messages}
 
 	r.Use(newObserver(c).observe, g.allowHosts, g.allowOrigins, middleware.GetHead)
-	r.NotFound(g.answer(notFound))
-	r.MethodNotAllowed(g.answer(methodNotAllowed(r)))
+	r.NotFound(g.orFormerPath(notFound, apps, beginLimits))
+	r.MethodNotAllowed(g.orFormerPath(methodNotAllowed(r), apps, beginLimits))
 
 	// Transactions: run one, list them, read one, try again to deliver a
 	// message, or give it up.
@@ -132,7 +132,7 @@ func addRoutes(r chi.Router, c *Config) error {
 	r.Get("/readyz", g.handle(noScope, service.ready))
 	r.Get("/balancerz", g.handle(noScope, service.checkBalancer))
 	r.Get("/metrics", g.handle(readIf(c.Access.MetricsKey), service.metrics))
-	r.Get("/openapi.yaml", g.handle(readIf(c.Access.DocumentKey), service.openAPI))
+	r.Get("/openapi.yaml", g.handleDocument(service))
 	r.Get("/docs", g.handle(noScope, openapi.DocsPage))
 	r.Get("/docs/{file}", g.handle(noScope, openapi.DocsFile))
 	r.Get("/", g.handle(noScope, console.Page))

@@ -137,8 +137,18 @@ func (h *serviceHandlers) metrics(w http.ResponseWriter, r *http.Request) error 
 	return nil
 }
 
+// openAPI answers with the document that has the kinds of the request's principal.
 func (h *serviceHandlers) openAPI(w http.ResponseWriter, r *http.Request) error {
-	document, err := h.documents.For(permit.OwnKinds(r.Context(), h.Kinds))
+	return h.writeDocument(w, permit.OwnKinds(r.Context(), h.Kinds))
+}
+
+// generalAPI answers with the document without any kind.
+func (h *serviceHandlers) generalAPI(w http.ResponseWriter, _ *http.Request) error {
+	return h.writeDocument(w, nil)
+}
+
+func (h *serviceHandlers) writeDocument(w http.ResponseWriter, kinds []*txn.Kind) error {
+	document, err := h.documents.For(kinds)
 	if err != nil {
 		return err
 	}

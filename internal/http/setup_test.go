@@ -55,6 +55,11 @@ func (f *transactions) Submit(ctx context.Context, r txn.Request) (*txn.Transact
 	return f.submit(ctx, r)
 }
 
+// ReplayOr finds no stored answer.
+func (f *transactions) ReplayOr(_ context.Context, _ txn.Request, refusal error) (*txn.Transaction, error) {
+	return nil, refusal
+}
+
 func (f *transactions) Get(ctx context.Context, id string) (*txn.Transaction, error) {
 	return f.get(ctx, id)
 }
@@ -228,7 +233,8 @@ func setup(t testing.TB) *harness {
 
 	h.transactions.submit = func(_ context.Context, r txn.Request) (*txn.Transaction, error) {
 		r.Header = nil
-		r.Memory = nil // neither can be compared
+		r.Caller = nil
+		r.Memory = nil // none of these can be compared
 		h.requests = append(h.requests, r)
 		return delivered(r), nil
 	}

@@ -38,7 +38,9 @@ func TestNullMeansNotSet(t *testing.T) {
 	h.post("/v1/orders", `{"shard_key":"acme","payload":null,"tag":null,"keys":null,"properties":null}`).
 		want(http.StatusCreated)
 
-	want := []txn.Request{{Kind: "order.create", ShardKey: "acme", Payload: json.RawMessage(`null`)}}
+	want := []txn.Request{
+		{Kind: "order.create", Path: "/v1/orders", ShardKey: "acme", Payload: json.RawMessage(`null`)},
+	}
 	if diff := cmp.Diff(want, h.requests); diff != "" {
 		t.Errorf("request (-want +got):\n%s", diff)
 	}
@@ -48,7 +50,9 @@ func TestKindOfThePath(t *testing.T) {
 	h := setup(t)
 	h.post("/v1/orders", `{"shard_key":"acme","payload":0}`).want(http.StatusCreated)
 
-	want := []txn.Request{{Kind: "order.create", ShardKey: "acme", Payload: json.RawMessage(`0`)}}
+	want := []txn.Request{
+		{Kind: "order.create", Path: "/v1/orders", ShardKey: "acme", Payload: json.RawMessage(`0`)},
+	}
 	if diff := cmp.Diff(want, h.requests); diff != "" {
 		t.Errorf("request (-want +got):\n%s", diff)
 	}
@@ -60,7 +64,9 @@ func TestByteOrderMark(t *testing.T) {
 	h := setup(t)
 	h.post("/v1/orders", "\ufeff"+`{"shard_key":"acme","payload":{"a": "ü"}}`).want(http.StatusCreated)
 
-	want := []txn.Request{{Kind: "order.create", ShardKey: "acme", Payload: json.RawMessage(`{"a": "ü"}`)}}
+	want := []txn.Request{
+		{Kind: "order.create", Path: "/v1/orders", ShardKey: "acme", Payload: json.RawMessage(`{"a": "ü"}`)},
+	}
 	if diff := cmp.Diff(want, h.requests); diff != "" {
 		t.Errorf("request (-want +got):\n%s", diff)
 	}

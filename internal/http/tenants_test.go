@@ -316,3 +316,31 @@ func TestDocumentByRights(t *testing.T) {
 		t.Error("a key for all kinds does not get them")
 	}
 }
+
+// TestDocumentHidesKinds: if the API has keys, only a key with the scope read sees
+// kinds in /openapi.yaml. Everybody else gets the general API.
+func TestDocumentHidesKinds(t *testing.T) {
+	h := setupKeyed(t)
+	reader := func(kind string) string {
+		return h.key(access.Principal{Scopes: []access.Scope{access.ScopeRead}, Kinds: []string{kind}})
+	}
+
+	for name, tc := range map[string]struct {
+		key  string
+		want bool
+	}{
+		"no key":       {"", false},
+		"wrong key":    {"txsvc_wrong", false},
+		"other scope":  {h.keyWithScopes(access.ScopeSend), false},
+		"another kind": {reader("payment.capture"), false},
+		"the kind":     {reader("order.create"), true},
+	} {
+		body := h.requestAs(tc.key, "GET", "/openapi.yaml", "").want(http.StatusOK).Body.String()
+		if got := strings.Contains(body, "submit.order.create"); got != tc.want {
+			t.Errorf("%s: got the kind order.create %t, want %t", name, got, tc.want)
+		}
+		if !strings.Contains(body, "submitTransaction") {
+			t.Errorf("%s: the general API is missing", name)
+		}
+	}
+}

@@ -92,7 +92,7 @@ func (b *batcher) accepts(a *txn.Attempt, w task.Task) bool {
 		return false
 	}
 
-	needsSteps := w.Handle != nil || w.Apart.Needed() || a.Kind.NeedsResult()
+	needsSteps := w.Handle != nil || w.Apart.Needed() || inspectsResult(a, w)
 	hasOwnSettings := w.Level != "" || w.SetsMode || w.LockTimeout > 0 || a.Kind.Timeout < b.runner.timing.BatchTimeout
 	if needsSteps || hasOwnSettings || w.Opening() > 0 || !b.runner.residue.KnowsCode() || failpoint.Armed("local") {
 		return false

@@ -11,6 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // pipeline sends the runs of b in one round trip. The parameter all is the
@@ -142,7 +143,8 @@ func (r *run) queueBody(queries *pgx.Batch) error {
 	if err != nil {
 		return err
 	}
-	queries.Queue(r.task.Last.Into(row.Text), append(append(own[last].Args, r.task.MaxResultSize), row.Args...)...)
+	sql := r.task.Last.Into(row.Text, r.attempt.Kind.Body == txn.BodyResult)
+	queries.Queue(sql, append(append(own[last].Args, r.task.MaxResultSize), row.Args...)...)
 
 	return nil
 }

@@ -87,6 +87,62 @@ func TestResultLimit(t *testing.T) {
 	pgtest.WantKind(t, e.Store.Run(t.Context(), more), txn.OutcomeCommitted)
 }
 
+// With body: result, a local transaction without a result is refused and nothing
+// is committed, for every sort of local transaction. The client may try the id again.
+func TestMissingResult(t *testing.T) {
+	t.Parallel()
+
+	const insert = `INSERT INTO notes VALUES (@id); `
+	hasResult := func(in task.Input) bool { return string(in.Payload) == "true" }
+	e := pgtest.New(t, pgtest.WithTables(`CREATE TABLE notes (id text)`),
+		pgtest.WithProgram("select", pgtest.SQL(t, insert+`SELECT 1 AS n WHERE @payload = 'true'`)),
+		pgtest.WithProgram("update", pgtest.SQL(t,
+			insert+`UPDATE notes SET id = id WHERE id = @id AND @payload = 'true' RETURNING 1 AS n`)),
+		pgtest.WithProgram("planner", pgtest.Planner(func(in task.Input) (task.Plan, error) {
+			plan := task.Plan{Statements: []task.Statement{{SQL: `INSERT INTO notes VALUES ($1)`, Args: []any{in.ID}}}}
+			if hasResult(in) {
+				plan.Result = json.RawMessage(`{"n":1}`)
+			}
+			return plan, nil
+		})),
+		pgtest.WithProgram("handler", pgtest.Handler(func(ctx context.Context, tx pgx.Tx, in task.Input) (any, error) {
+			var result map[string]int // nil becomes JSON's null
+			if hasResult(in) {
+				result = map[string]int{"n": 1}
+			}
+			_, err := tx.Exec(ctx, `INSERT INTO notes VALUES ($1)`, in.ID)
+			return result, err
+		})))
+
+	for _, kind := range []string{"select", "update", "planner", "handler"} {
+		for _, way := range []string{"alone", "batch", "fenced"} {
+			id := kind + "-" + way
+			attempt := func(payload string) *txn.Attempt {
+				a := pgtest.Outbox(pgtest.Attempt(kind, id, payload))
+				a.Kind.Body = txn.BodyResult
+				a.Kind.Batch = way == "batch"
+				return a
+			}
+			if way == "fenced" {
+				e.Decide(pgtest.Attempt(kind, id, `{}`))
+			}
+
+			o := e.Store.Run(t.Context(), attempt("false"))
+			pgtest.WantFailed(t, o, txn.CodeRejected,
+				"the local transaction has no result, which the message needs (body: result); nothing was changed")
+			if n := e.Count(`notes WHERE id = $1`, id) +
+				e.Count(`txsvc.transactions WHERE id = $1 AND NOT abandoned`, id); n != 0 {
+				t.Errorf("%s: something was committed", id)
+			}
+
+			pgtest.WantKind(t, e.Store.Run(t.Context(), attempt("true")), txn.OutcomeCommitted)
+			if got := e.Find(id); string(got.Result) != `{"n":1}` || !got.ResultIsBody {
+				t.Errorf("%s: got the result %s, as the body: %t", id, got.Result, got.ResultIsBody)
+			}
+		}
+	}
+}
+
 // All rows are read, but only the first one becomes JSON.
 func TestResultIsTheFirstRow(t *testing.T) {
 	t.Parallel()

@@ -74,7 +74,7 @@ func newRun(s *Runner, conn *pgxpool.Conn, slot string, a *txn.Attempt, w task.T
 	// session-level lock has to be taken before BEGIN.
 	r.apart = w.Apart.Needed() || (w.MayChangeRole && w.Apart != nil)
 	taskNeedsSteps := w.Handle != nil || r.apart || w.MayChangeRole
-	serviceNeedsSteps := replaces || r.locksSession() || a.Kind.NeedsResult()
+	serviceNeedsSteps := replaces || r.locksSession() || inspectsResult(a, w)
 	r.inSteps = taskNeedsSteps || serviceNeedsSteps || failpoint.Armed("local")
 
 	r.reset = s.residue.After(r.session, r.ownResidue)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
@@ -120,6 +121,10 @@ func (r *run) checkBody(err error) error {
 // Replacing an abandoned row takes an extra round trip, because COMMIT must not
 // be sent if that row is gone.
 func (r *run) finish(ctx context.Context, result json.RawMessage) error {
+	if lacksBody(r.attempt, result) {
+		return txn.Refused(&txn.Rejection{Message: errNoResult.Error()}, errNoResult)
+	}
+
 	if err := r.makeFurther(result); err != nil {
 		return err
 	}
@@ -154,6 +159,20 @@ func (r *run) finish(ctx context.Context, result json.RawMessage) error {
 	_ = results.Close() // an error here was already seen in a reply, or came after COMMIT
 
 	return err
+}
+
+// errNoResult has the words of txsvc.refuse_missing_result.
+var errNoResult = errors.New("the local transaction has no result, which the message needs (body: result)")
+
+// lacksBody reports whether the attempt's message would have no body with this result.
+func lacksBody(a *txn.Attempt, result json.RawMessage) bool {
+	return a.Kind.Body == txn.BodyResult && txn.PresentJSON(result) == nil
+}
+
+// inspectsResult reports whether the service has to see the result before the
+// COMMIT. A task's last query refuses a missing result by itself; see task.Last.
+func inspectsResult(a *txn.Attempt, w task.Task) bool {
+	return a.Kind.NeedsResult() || w.Last == nil && lacksBody(a, w.Result)
 }
 
 func (r *run) readFinish(results pgx.BatchResults) (err error) {

@@ -122,6 +122,8 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		MaxInFlight:    p.MaxInFlight,
 		MinConcurrency: minConcurrency(store.Pool().Config().MaxConns),
 		Timing:         timing,
+		Flights:        &p.flights,
+		Origins:        store,
 		Reached:        failpoint.Hook(),
 	}
 	ports := delivery.Ports{

@@ -27,7 +27,7 @@ type AuthOptions struct {
 	TLSKey      string `name:"tls-key" env:"TXSVC_TLS_KEY" placeholder:"FILE" help:"PEM file of the private key for --tls-cert."`
 	TLSClientCA string `name:"tls-client-ca" env:"TXSVC_TLS_CLIENT_CA" placeholder:"FILE" help:"PEM file of root certificates for clients; makes client certificates mandatory."`
 	MetricsKey  bool   `env:"TXSVC_METRICS_KEY" help:"Require the scope read for /metrics, if authentication is configured."`
-	OpenAPIKey  bool   `name:"openapi-key" env:"TXSVC_OPENAPI_KEY" help:"Require the scope read for /openapi.yaml, which then shows only the key's kinds."`
+	OpenAPIKey  bool   `name:"openapi-key" env:"TXSVC_OPENAPI_KEY" help:"Require the scope read for /openapi.yaml, even for the general API."`
 }
 
 // requiresKey reports whether requests need a key or a token.

@@ -18,6 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/telemetry/traces"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/flow"
 	"github.com/txsvc/txsvc/internal/txn/tally"
 	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/repeats"
@@ -35,6 +36,7 @@ type process struct {
 	db            *postgres.DB
 	floors        *floors.Raiser // it outlasts reloads
 	residue       *residue.Watcher
+	flights       flow.Flights // the running requests of all generations
 	connection    *connection
 	databaseKeys  *apikeys.Table
 	auditRecords  *audit.Records

@@ -64,6 +64,10 @@ func (d *DecisionRequest) Check(kind *Kind) error {
 		errs.add("/result", "has %d bytes, at most %d are allowed (result_limit)", len(d.Result), limit)
 	}
 
+	if kind.Body == BodyResult && d.Decision == DecisionCommit && PresentJSON(d.Result) == nil {
+		errs.add("/result", "is required: it is the body of the message (body: result)")
+	}
+
 	switch {
 	case d.Payload == nil:
 	case d.Decision != DecisionCommit:

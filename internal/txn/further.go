@@ -27,6 +27,15 @@ type MessageRule struct {
 	DeliverAt  string            `json:"deliver_at,omitzero"` // pointer to a time
 }
 
+// Source returns a value of the rule, or the pointer to the array if the value
+// points into an item.
+func (r MessageRule) Source(value string) string {
+	if strings.HasPrefix(value, "/item") {
+		return r.Each
+	}
+	return value
+}
+
 // MaxFurther is the largest number of further messages of a transaction.
 const MaxFurther = 1000
 

@@ -3,6 +3,8 @@ package txn
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -133,6 +135,14 @@ func (k *Kind) IsExternal() bool { return k.Local == LocalExternal }
 // NeedsResult reports whether the kind's further messages are made of the local
 // transaction's result.
 func (k *Kind) NeedsResult() bool { return k.Further != nil && k.Further.FromResult() }
+
+// SendsResultFurther reports whether one of the kind's further messages has the
+// result, or a part of it, as its body.
+func (k *Kind) SendsResultFurther() bool {
+	return slices.ContainsFunc(k.Messages, func(rule MessageRule) bool {
+		return strings.HasPrefix(rule.Source(rule.Body), "/result")
+	})
+}
 
 // LateBodyBytes returns the largest payload, in bytes, that a commit decision
 // may bring to replace the request's; 0: none is allowed.

@@ -24,6 +24,9 @@ func (r *Request) Validate(kind *Kind) error {
 	if len(errs) > 0 {
 		return Invalid(errs...)
 	}
+	if err := r.checkFixedTag(kind); err != nil {
+		return err
+	}
 
 	payloadErrs := r.checkPayload(kind)
 	if len(payloadErrs) == 0 {
@@ -34,6 +37,12 @@ func (r *Request) Validate(kind *Kind) error {
 	}
 
 	return r.ReserveFurther(r.Further)
+}
+
+// IsMalformed reports whether the request's message is invalid for every kind.
+func (r *Request) IsMalformed() bool {
+	errs, err := r.checkMessage(&Kind{})
+	return len(errs) > 0 || err != nil
 }
 
 // checkMessage returns the mistakes in the request's own message, or the error
@@ -69,8 +78,8 @@ func (r *Request) checkMessage(kind *Kind) (fieldErrors, error) {
 	return v.Errors, nil
 }
 
-// CheckFixedTag refuses a tag that the kind does not let requests choose.
-func (r *Request) CheckFixedTag(kind *Kind) error {
+// checkFixedTag refuses a tag that the kind does not let requests choose.
+func (r *Request) checkFixedTag(kind *Kind) error {
 	if !kind.FixedTag || r.Tag == kind.Tag {
 		return nil
 	}

@@ -297,7 +297,7 @@ func (b Budget) Total() time.Duration {
 // case in each stage.
 func (t Timing) Budget(kind *Kind) Budget {
 	b := Budget{
-		Replay: t.OutcomeTimeout + t.StatementTimeout,
+		Replay: t.ReplayBudget(),
 		Route:  t.ReplyTimeout,
 		// The request may first wait for a batch and fail in it, and may wait
 		// for a connection for the kind's timeout. Each run then has the whole
@@ -341,6 +341,9 @@ func (t Timing) sendBudget() time.Duration {
 func (t Timing) MessageBudget() Budget {
 	return Budget{Route: t.ReplyTimeout + t.ShortTimeout, Half: t.sendBudget()}
 }
+
+// ReplayBudget returns the time in which a request finds an earlier one with its id.
+func (t Timing) ReplayBudget() time.Duration { return t.OutcomeTimeout + t.StatementTimeout }
 
 // DecisionBudget returns the time budget of a request that decides prepared
 // transactions.

@@ -187,6 +187,9 @@ type Transaction struct {
 	Route      Route
 	MessageID  string // UNIQ_KEY of the message that the row belongs to
 	Result     json.RawMessage
+	// ResultIsBody says that a message has the result, or a part of it, as its
+	// body. Such a result is shown only to those who may read payloads.
+	ResultIsBody bool
 	// ResultTooLarge is the size in bytes of a result that is too large to
 	// read; Result is nil then. Otherwise it is 0.
 	ResultTooLarge int
@@ -232,6 +235,7 @@ func (t *Transaction) Waiting() Waiting {
 // Request is one transaction as a client asked for it.
 type Request struct {
 	Kind        string
+	Path        string // the path that stands for the kind; empty: the request names its kind
 	ID          string // as the client knows it; empty: the service generates one
 	Tenant      string // of the client; empty: none
 	ShardKey    string
@@ -251,6 +255,7 @@ type Request struct {
 	Parsed      any                      // the result of the kind's Parser; nil without one
 	Further     []FurtherMessage         // made by the kind's rules from the payload
 	Memory      *budget.Share            // where the request reserves memory for its further messages
+	Caller      Caller                   // nil: it may see all transactions of its tenant
 	KeyTopics   []string                 // the topics to which the client may send further messages; empty: all
 	Proxied     bool                     // its messages go through a proxy; set together with the full id
 }

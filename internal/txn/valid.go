@@ -287,6 +287,12 @@ func isJavaSpace(r rune) bool {
 	return r == '\u180e' || unicode.Is(unicode.Z, r) && !isNoBreak
 }
 
+// IsID reports whether a transaction can have this id, as the client knows it.
+func IsID(id string) bool {
+	isUnprintable := func(r rune) bool { return r <= ' ' || r > '~' }
+	return id != "" && len(id) <= MaxIDLength && !strings.ContainsFunc(id, isUnprintable)
+}
+
 // CheckShardKey returns the mistakes in a shard key at /shard_key.
 func CheckShardKey(key string) []FieldError {
 	var c checker

@@ -257,7 +257,8 @@ kinds:
 				t.Errorf("%s with %s: got %s, which is of another", line.route, who.name, text)
 			}
 			limited := who.name == "other kind" || who.name == "other topic"
-			mayNotSeeSchema := line.closed && (limited || want[i] != "200")
+			mayRead := who.name == "read" || strings.HasSuffix(who.name, "tenant")
+			mayNotSeeSchema := limited || !mayRead
 			if mayNotSeeSchema && strings.Contains(text, hiddenField) {
 				t.Errorf("%s with %s: got the schema of a kind that it may not use", line.route, who.name)
 			}

@@ -43,6 +43,9 @@ type Transactions interface {
 	// Submit runs one transaction. Errors that are not *txn.Error are answered
 	// as internal.
 	Submit(ctx context.Context, r txn.Request) (*txn.Transaction, error)
+	// ReplayOr returns the stored answer to a request that is refused now, or
+	// else the refusal; see flow.Service.
+	ReplayOr(ctx context.Context, r txn.Request, refusal error) (*txn.Transaction, error)
 	// Get returns the transaction with the id, or a *txn.Error.
 	Get(ctx context.Context, id string) (*txn.Transaction, error)
 	// Decide carries out decisions about prepared transactions, and returns an

@@ -13,16 +13,16 @@ const maxKindLength = 255
 // themselves.
 type requestDecoder struct {
 	input.Decoder
-	kind    string // from the path; "" if the body has to name it
+	atPath  bool // the path stands for the kind, so the body must not name it
 	request txn.Request
 }
 
 // decodeRequest returns the request in data. Its payload and arguments are
 // parts of data, byte for byte as sent.
-func decodeRequest(data []byte, kind string) (txn.Request, error) {
-	d := &requestDecoder{kind: kind, request: txn.Request{Kind: kind}}
+func decodeRequest(data []byte, atPath bool) (txn.Request, error) {
+	d := &requestDecoder{atPath: atPath}
 	err := d.Object(data, d.readField, func() {
-		if d.request.Kind == "" {
+		if !atPath && d.request.Kind == "" {
 			d.AddError("/kind", "is required")
 		}
 	})
@@ -63,7 +63,7 @@ func (d *requestDecoder) readField(name []byte) error {
 }
 
 func (d *requestDecoder) readKind() error {
-	if d.kind != "" {
+	if d.atPath {
 		d.AddErrorHere("is given by the path here and must be left out")
 		return d.JSON.Skip()
 	}

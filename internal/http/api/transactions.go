@@ -1,6 +1,8 @@
 package api
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -20,53 +22,27 @@ import (
 // if it is empty, the body names the kind.
 func (h *Handlers) Submit(pathKind string) reply.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		if pathKind != "" {
-			if err := h.Kinds.Allow(r.Context(), pathKind); err != nil {
-				return err
-			}
-		}
-
 		share := h.Bodies.ShareOf(r)
 		defer share.Free()
 
-		data, err := h.Bodies.Read(w, r, share)
+		request, fromHeader, err := h.readRequest(w, r, share, pathKind != "")
+		if pathKind != "" {
+			request.Kind = pathKind
+		}
+
+		var forbidden error
+		if pathKind != "" || err == nil {
+			forbidden = h.Kinds.Allow(r.Context(), request.Kind)
+		}
 		if err != nil {
-			return err
+			return refusalOfUnread(err, forbidden)
 		}
-		request, err := decodeRequest(data, pathKind)
-		if err != nil {
-			return err
-		}
-
-		if pathKind == "" {
-			if err := h.Kinds.Allow(r.Context(), request.Kind); err != nil {
-				return err
-			}
-		}
-
-		fromHeader, err := takeIdempotencyKey(&request, r.Header)
-		if err != nil {
-			return err
-		}
-
-		// Reserve memory for the answer now, because it is too late to refuse
-		// the request once the transaction has run.
-		if err := reserveAnswer(share, h.resultLimit(request.Kind)); err != nil {
-			return err
-		}
-
-		who := access.Of(r.Context())
-		request.Traceparent = h.Traceparent(r)
-		request.Tracestate = input.Tracestate(r.Header)
-		request.Header = r.Header.Get
-		request.Tenant = who.OwnTenant()
-		request.KeyTopics = who.OwnTopics()
-		request.Memory = share
 
 		var t *txn.Transaction
-		err = h.Access.CheckID(r.Context(), request.ID)
-		if err == nil {
-			t, err = h.Transactions.Submit(r.Context(), request)
+		if refusal := cmp.Or(forbidden, h.Access.CheckID(r.Context(), request.ID)); refusal != nil {
+			t, err = h.Transactions.ReplayOr(r.Context(), request, refusal)
+		} else {
+			t, err = h.submit(r.Context(), request)
 		}
 		if err != nil && fromHeader {
 			return blameHeader(err)
@@ -75,14 +51,104 @@ func (h *Handlers) Submit(pathKind string) reply.Handler {
 			return err
 		}
 
-		writeSubmitted(w, r, t)
-		return nil
+		return h.writeSubmitted(w, r, &request, t)
 	}
+}
+
+func (h *Handlers) submit(ctx context.Context, request txn.Request) (*txn.Transaction, error) {
+	// Reserve memory for the answer now, because it is too late to refuse
+	// the request once the transaction has run.
+	if err := reserveAnswer(request.Memory, h.resultLimit(request.Kind)); err != nil {
+		return nil, err
+	}
+	return h.Transactions.Submit(ctx, request)
+}
+
+// SubmitAtFormerPath answers a POST to a path that no kind has. A transaction
+// that was stored while a kind had the path gets its answer again, and all other
+// requests get the error of refuse.
+func (h *Handlers) SubmitAtFormerPath(refuse reply.Handler) reply.Handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		share := h.Bodies.ShareOf(r)
+		defer share.Free()
+
+		var t *txn.Transaction
+		request, _, err := h.readRequest(w, r, share, true)
+		if err != nil {
+			err = refusalOfUnread(err, reply.ErrNothingHere)
+		} else {
+			t, err = h.Transactions.ReplayOr(r.Context(), request, reply.ErrNothingHere)
+		}
+
+		switch {
+		case errors.Is(err, reply.ErrNothingHere):
+			return refuse(w, r)
+		case err != nil:
+			return err
+		default:
+			return h.writeSubmitted(w, r, &request, t)
+		}
+	}
+}
+
+// refusalOfUnread returns the answer to a request that could not be read. The
+// refusal, if any, comes first, unless a retry may still find a stored answer.
+func refusalOfUnread(readErr, refusal error) error {
+	if refusal == nil || errors.Is(readErr, txn.ErrNoMemory) {
+		return readErr
+	}
+	return refusal
+}
+
+// readRequest reads a transaction request. With atPath, the request's path
+// stands for its kind. fromHeader says that the id is in the header Idempotency-Key.
+func (h *Handlers) readRequest(
+	w http.ResponseWriter, r *http.Request, share *budget.Share, atPath bool,
+) (request txn.Request, fromHeader bool, err error) {
+	data, err := h.Bodies.Read(w, r, share)
+	if err != nil {
+		return request, false, err
+	}
+	request, err = decodeRequest(data, atPath)
+	if err != nil {
+		return request, false, err
+	}
+
+	if atPath {
+		request.Path = r.URL.Path
+	}
+
+	who := access.Of(r.Context())
+	request.Traceparent = h.Traceparent(r)
+	request.Tracestate = input.Tracestate(r.Header)
+	request.Header = r.Header.Get
+	request.Tenant = who.OwnTenant()
+	request.Caller = who
+	request.KeyTopics = who.OwnTopics()
+	request.Memory = share
+
+	fromHeader, err = takeIdempotencyKey(&request, r.Header)
+	return request, fromHeader, err
 }
 
 // writeSubmitted answers a POST of a transaction: 201, or 202 if its outcome is
 // not known yet.
-func writeSubmitted(w http.ResponseWriter, r *http.Request, t *txn.Transaction) {
+func (h *Handlers) writeSubmitted(
+	w http.ResponseWriter, r *http.Request, request *txn.Request, t *txn.Transaction,
+) error {
+	// A stored result can exceed the present limit of its kind.
+	if t.Replayed && len(t.Result) > h.resultLimit(request.Kind) {
+		if err := reserveAnswer(request.Memory, len(t.Result)); err != nil {
+			return err
+		}
+	}
+
+	// The result is the answer to this very request, so its sender always gets it.
+	if t.ResultIsBody {
+		t = new(*t) // other requests may share t
+		t.ResultIsBody = false
+	}
+
 	status := http.StatusCreated
 	if t.State == txn.StateUnknown {
 		status = http.StatusAccepted
@@ -93,6 +159,8 @@ func writeSubmitted(w http.ResponseWriter, r *http.Request, t *txn.Transaction) 
 	}
 	w.Header().Set("Location", "/v1/transactions/"+url.PathEscape(t.ClientID()))
 	reply.WriteTransaction(w, r, status, t)
+
+	return nil
 }
 
 // takeIdempotencyKey sets r.ID from the header Idempotency-Key if the body has

@@ -32,7 +32,12 @@ func (h *Handlers) Cancel(w http.ResponseWriter, r *http.Request) error {
 		}
 
 		t, err = h.Records.Cancel(r.Context(), found.ID, access.Of(r.Context()).Who(), audit.Sanitize(reason))
-		return err
+		if err != nil {
+			return err
+		}
+
+		t.ResultIsBody = found.ResultIsBody
+		return nil
 	})
 	if err != nil {
 		return err

@@ -21,8 +21,8 @@ type Access struct {
 	Anonymous bool
 	// MetricsKey: /metrics needs a key with the scope read.
 	MetricsKey bool
-	// DocumentKey: /openapi.yaml needs a key with the scope read, and shows the
-	// kinds that this key may use.
+	// DocumentKey: /openapi.yaml needs a key with the scope read even for the
+	// general API.
 	DocumentKey bool
 	// Tenants remembers tenants whose keys are gone; nil if Authenticator knows
 	// all tenants that ever were.

@@ -69,7 +69,11 @@ func AppendTransaction(b []byte, who *access.Principal, t *txn.Transaction) []by
 	b = AppendOptional(append(b, `,"message_id":`...), t.MessageID)
 	b = appendRoute(append(b, `,"route":`...), &t.Route)
 
-	b = appendResult(append(b, `,"result":`...), t.Result)
+	result := t.Result
+	if t.ResultIsBody && !who.May(access.ScopeReadPayload) {
+		result = nil
+	}
+	b = appendResult(append(b, `,"result":`...), result)
 	b = appendFailure(append(b, `,"error":`...), failureOf(who, t))
 
 	b = appendInstant(append(b, `,"created_at":`...), t.CreatedAt)

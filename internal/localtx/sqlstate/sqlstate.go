@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// resultRefused is the SQLSTATE with which the function txsvc.refuse_result
-// ends a transaction whose result is too large.
+// resultRefused is the SQLSTATE with which txsvc.refuse_result and
+// txsvc.refuse_missing_result end a transaction whose result is too large or missing.
 const resultRefused = "TX013"
 
 // noTopic is the SQLSTATE with which txsvc.publish refuses a topic that the

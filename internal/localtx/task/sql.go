@@ -105,7 +105,12 @@ type Last struct {
 	args   int    // number of the statement's own arguments
 	alone  string
 
-	into sync.Map // results of Into, by *rows.Text
+	into sync.Map // results of Into, by intoKey
+}
+
+type intoKey struct {
+	row         *rows.Text
+	needsResult bool
 }
 
 func lastOf(s sqltext.Statement) *Last {
@@ -148,15 +153,22 @@ func (l *Last) First() int { return l.args + 2 }
 func (l *Last) Alone() string { return l.alone }
 
 // Into returns SQL that runs the statement and inserts the transaction's row
-// with the result. The SQL returns the result and decided_at.
-func (l *Last) Into(row *rows.Text) string {
-	if known, ok := l.into.Load(row); ok {
+// with the result. The SQL returns the result and decided_at. With needsResult,
+// it fails if the statement returns no row.
+func (l *Last) Into(row *rows.Text, needsResult bool) string {
+	key := intoKey{row, needsResult}
+	if known, ok := l.into.Load(key); ok {
 		return known.(string) //nolint:forcetypeassert // the map holds nothing else
 	}
 
+	result := l.result
+	if needsResult {
+		result = `coalesce(` + result + `, txsvc.refuse_missing_result())`
+	}
+
 	text := l.with + `INSERT INTO txsvc.transactions (` + row.Columns + `, result, ` + row.Times + `) SELECT ` +
-		row.Values + `, ` + l.result + `, ` + row.TimeValues + ` RETURNING result::text, decided_at`
-	l.into.Store(row, text)
+		row.Values + `, ` + result + `, ` + row.TimeValues + ` RETURNING result::text, decided_at`
+	l.into.Store(key, text)
 
 	return text
 }

@@ -101,16 +101,18 @@ func TestClaimOutboxIsBoundedInBytes(t *testing.T) {
 	}
 }
 
-// For a kind with body: result, the body is the result, or null if there is none.
+// For a kind with body: result, the body is the result. It is null in a row of an
+// earlier release that has none.
 func TestBodyIsTheResult(t *testing.T) {
 	t.Parallel()
 	e := setup(t, pgtest.WithProgram("some", pgtest.SQL(t, `SELECT 'ü' AS a, 1 AS n`)),
-		pgtest.WithProgram("none", pgtest.SQL(t, `SELECT 1 WHERE false`)))
+		pgtest.WithProgram("none", pgtest.SQL(t, `SELECT 1`)))
 
 	for kind, want := range map[string]string{"some": `{"a":"ü","n":1}`, "none": `null`} {
 		a := pgtest.Outbox(pgtest.Attempt(kind, kind, `{"not": "this"}`))
 		a.Kind.Body = txn.BodyResult
 		e.Commit(a)
+		e.Exec(`UPDATE txsvc.transactions SET result = NULL WHERE id = 'none'`)
 
 		claims := e.claimOutbox("topic-"+kind, 1)
 		if len(claims) != 1 || string(claims[0].Message.Body) != want {

@@ -3,20 +3,20 @@
 -- expiry. It returns no row if the id is taken.
 WITH written AS (
     INSERT INTO txsvc.transactions AS t (
-        id, kind, state, delivery, tenant, fingerprint,
+        id, kind, path, state, delivery, tenant, fingerprint,
         topic, shard_key, tag, keys, properties, traceparent, body,
         broker, queue_id, selector, reason,
         uniq_key, commit_log_offset, queue_offset, outbox, ordered,
         created_at, expires_at)
     VALUES (
-        @id, @kind, 'prepared', 'none', @tenant, @fingerprint,
+        @id, @kind, @path, 'prepared', 'none', @tenant, @fingerprint,
         @topic, @shard_key, @tag, @keys, @properties::jsonb, @traceparent, @body,
         @broker, @queue_id, @selector, @reason,
         @uniq_key, @commit_log_offset, @queue_offset, @outbox, @ordered,
         @created_at, clock_timestamp() + @expires_after::interval)
     -- The attempt may replace an abandoned row that does not fence its half message.
     ON CONFLICT (id) DO UPDATE
-    SET kind = excluded.kind, state = excluded.state, delivery = excluded.delivery,
+    SET kind = excluded.kind, path = excluded.path, state = excluded.state, delivery = excluded.delivery,
         tenant = excluded.tenant, fingerprint = excluded.fingerprint,
         topic = excluded.topic, shard_key = excluded.shard_key, tag = excluded.tag, keys = excluded.keys,
         properties = excluded.properties, traceparent = excluded.traceparent, body = excluded.body,

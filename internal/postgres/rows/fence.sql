@@ -6,14 +6,14 @@
 {row}.abandoned AND NOT (@uniq_key = ANY (coalesce({row}.fenced, '{}')))
 
 -- macro: decided_columns
-id, tenant, kind, fingerprint, state, delivery, result, rejection,
+id, tenant, kind, path, fingerprint, state, delivery, result, rejection,
 topic, shard_key, tag, keys, properties, traceparent, body,
 broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
 created_at, decided_at, lease_until, abandoned
 
 -- macro: decided_values
 -- decidedArgs returns the parameters.
-@id, @tenant, @kind, @fingerprint, @state, @delivery, @result, @rejection,
+@id, @tenant, @kind, @path, @fingerprint, @state, @delivery, @result, @rejection,
 @topic, @shard_key, @tag, @keys, @properties, @traceparent, @body,
 @broker, @queue_id, @selector, @reason, @uniq_key, @commit_log_offset, @queue_offset,
 @created_at, clock_timestamp(), clock_timestamp() + @lease::interval, false

@@ -33,12 +33,12 @@ type Text struct {
 // shape has everything that changes the text of an Insert. There are only a few
 // shapes, so each statement is prepared once.
 type shape struct {
-	kind, topic, tag string // the literals; all empty if they are parameters
-	first            int    // number of the first parameter
-	tracked          bool   // the process tracks the message; otherwise the row has a lease
-	outbox, ordered  bool
-	extras           bool // the request has keys, properties, a trace or its own tag, which most have not
-	tenant           bool // there is a tenant
+	kind, path, topic, tag string // the literals; all empty if they are parameters
+	first                  int    // number of the first parameter
+	tracked                bool   // the process tracks the message; otherwise the row has a lease
+	outbox, ordered        bool
+	extras                 bool // the request has keys, properties, a trace or its own tag, which most have not
+	tenant                 bool // there is a tenant
 }
 
 func (s shape) standsAlone() bool { return s.first == 1 }
@@ -64,13 +64,14 @@ func InsertOf(a *txn.Attempt, first int, tracked bool, lease time.Duration) (Ins
 	r := &a.Request
 	s.extras = len(r.Keys) > 0 || len(r.Properties) > 0 || r.Traceparent != "" || r.Tag != a.Kind.Tag
 
-	args := append(make([]any, 0, 21),
+	args := append(make([]any, 0, 22),
 		r.ID, r.ShardKey, a.Route.Queue.Broker, a.Route.Queue.ID, SelectorText(a.Route), a.Route.Reason, a.Half.UniqKey,
 		a.Half.CommitLogOffset, a.Half.QueueOffset, bodyOf(a), Stamp(a.CreatedAt), []byte(a.Fingerprint))
 	if s.standsAlone() {
-		args = append(args, a.Kind.Name, a.Kind.Topic)
+		args = append(args, a.Kind.Name, a.Kind.Path, a.Kind.Topic)
 	} else {
 		s.kind = a.Kind.Name
+		s.path = a.Kind.Path
 		s.topic = a.Kind.Topic
 	}
 	if s.hasTagParameter() {
@@ -133,9 +134,11 @@ func (s shape) text() *Text {
 
 	if s.standsAlone() {
 		param("kind", "text")
+		param("path", "text")
 		param("topic", "text")
 	} else {
 		add("kind", Literal(s.kind))
+		add("path", Literal(s.path))
 		add("topic", Literal(s.topic))
 	}
 	if s.hasTagParameter() {

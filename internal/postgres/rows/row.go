@@ -109,8 +109,8 @@ func JSON(raw json.RawMessage) any {
 	return string(raw)
 }
 
-// scanRow reads the columns of the query selectRow, and any further columns
-// into more. doubtful says that a crash of the database may still undo the row.
+// scanRow reads the columns that selectRow and the lists share, and any further
+// columns into more. doubtful says that a crash of the database may still undo the row.
 func scanRow(row pgx.Row, more ...any) (t *txn.Transaction, doubtful bool, err error) {
 	t = new(txn.Transaction)
 	var result *string
@@ -202,6 +202,7 @@ func AttemptArgs(a *txn.Attempt) (stmt.Args, error) {
 		"id":                r.ID,
 		"tenant":            orNull(r.Tenant),
 		"kind":              a.Kind.Name,
+		"path":              a.Kind.Path,
 		"fingerprint":       []byte(a.Fingerprint),
 		"created_at":        Stamp(a.CreatedAt),
 		"topic":             a.Kind.Topic,

@@ -48,8 +48,17 @@ SELECT {row_columns},
     CASE WHEN octet_length(result::text) > @max_result THEN octet_length(result::text) ELSE 0 END AS oversize,
     rejection,
     coalesce(last_error, '') AS pending_reason,
-    txsvc.may_be_lost()
+    txsvc.may_be_lost(),
+    -- The row never had a body of its own, so its message has the result.
+    state = 'committed' AND outbox AND result IS NOT NULL AND body IS NULL AND drops_body IS NULL AS result_is_body
 FROM txsvc.transactions t WHERE id = @id;
+
+
+-- name: selectOrigin
+-- Returns the fields of txn.Origin. Only a prepared row gets the event 'decided'.
+SELECT coalesce(path, ''), path IS NULL,
+    EXISTS (SELECT FROM txsvc.history WHERE transaction_id = @id AND event = 'decided')
+FROM txsvc.transactions WHERE id = @id AND NOT abandoned;
 
 
 -- name: findWaiting

@@ -47,7 +47,7 @@ func (s *Table) readRowOrUnsent(ctx context.Context, id string) (t *txn.Transact
 
 	seq, ok := seqOf(id)
 	if !ok {
-		return scanRow(s.db.Pool().QueryRow(ctx, selectRow, rowArgs))
+		return scanSelected(s.db.Pool().QueryRow(ctx, selectRow, rowArgs))
 	}
 
 	// In this order, the queries cannot miss a message that is sent between them.
@@ -61,7 +61,7 @@ func (s *Table) readRowOrUnsent(ctx context.Context, id string) (t *txn.Transact
 
 	var rowErr error
 	batch.Queue(selectRow, rowArgs).QueryRow(func(row pgx.Row) error {
-		t, doubtful, rowErr = scanRow(row)
+		t, doubtful, rowErr = scanSelected(row)
 		return nil // after an error, pgx would prepare the statements again
 	})
 
@@ -73,6 +73,18 @@ func (s *Table) readRowOrUnsent(ctx context.Context, id string) (t *txn.Transact
 	}
 
 	return t, doubtful, rowErr
+}
+
+// scanSelected is scanRow for the query selectRow, which has one more column.
+func scanSelected(row pgx.Row) (t *txn.Transaction, doubtful bool, err error) {
+	var resultIsBody bool
+	t, doubtful, err = scanRow(row, &resultIsBody)
+	if err != nil {
+		return nil, false, err
+	}
+
+	t.ResultIsBody = resultIsBody
+	return t, doubtful, nil
 }
 
 func scanWaiting(row pgx.CollectableRow) (*txn.Transaction, error) {

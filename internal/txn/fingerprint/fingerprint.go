@@ -102,3 +102,8 @@ func appendFields(r *txn.Request, b []byte, c *canonical, tag string, selectorAr
 func appendField[T string | []byte](b []byte, field T) []byte {
 	return append(binary.BigEndian.AppendUint64(b, uint64(len(field))), field...)
 }
+
+// SameValue reports whether two JSON texts have the same canonical form.
+func SameValue(a, b []byte) bool {
+	return bytes.Equal(new(canonical).appendValue(nil, a), new(canonical).appendValue(nil, b))
+}

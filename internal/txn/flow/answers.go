@@ -7,6 +7,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/fingerprint"
+	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
 // errLeaderLeft is the answer for a follower whose leader's client hung up before
@@ -14,22 +15,16 @@ import (
 var errLeaderLeft = txn.IDBusy(nil, "the client of another request with the same id has hung up; "+
 	"nothing was changed, try again")
 
+// errOtherConfiguration is the answer for a follower that cannot share the
+// leader's answer, because a kind may have got another name.
+var errOtherConfiguration = txn.IDBusy(nil, "another request with the same id was running; try again")
+
 // follow waits until the deadline for f, the running request with the same id.
 // It returns the answer of f, or an error if the two requests differ in
 // content.
 func (s *Service) follow(ctx context.Context, f *flight, r *submission, deadline time.Time) (*txn.Transaction, error) {
-	timeout := time.NewTimer(time.Until(deadline))
-	defer timeout.Stop()
-
-	r.pass.Suspend()
-	defer r.pass.Resume()
-
-	select {
-	case <-f.done:
-	case <-ctx.Done():
-		return nil, txn.IDBusy(nil, "the request was cancelled while it waited for another request with the same id")
-	case <-timeout.C:
-		return nil, txn.IDBusy(nil, "a request with the same id is still running")
+	if err := f.await(ctx, r.pass, deadline); err != nil {
+		return nil, err
 	}
 
 	if f.leaderLeft {
@@ -39,7 +34,12 @@ func (s *Service) follow(ctx context.Context, f *flight, r *submission, deadline
 		return nil, txn.Errorf(txn.CodeInternal, "the request with the same id ended without an answer")
 	}
 
-	if !fingerprint.Equal(f.fingerprint, r.fingerprint) {
+	isSame := fingerprint.Equal(f.fingerprint, r.fingerprint)
+	if f.metOtherKind || !isSame && f.service != s {
+		return nil, errOtherConfiguration
+	}
+
+	if !isSame {
 		if f.transaction == nil && !isFinalRejection(f.err) {
 			return nil, txn.IDBusy(nil, "a different request with the same id was running and has failed; try again")
 		}
@@ -138,6 +138,12 @@ const nothingChanged = "nothing was changed"
 func isFinalRejection(err error) bool {
 	e, ok := errors.AsType[*txn.Error](err)
 	return ok && e.Code == txn.CodeRejected && e.Final
+}
+
+func countOutcome(series *metrics.KindSeries, t *txn.Transaction, err error) {
+	if counter, ok := series.Outcomes[outcomeLabel(t, err)]; ok {
+		counter().Inc()
+	}
 }
 
 // outcomeLabel is empty for a client's mistake, because no transaction was tried.

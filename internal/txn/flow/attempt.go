@@ -24,10 +24,10 @@ import (
 // message is sent, Submit ignores the cancellation of ctx, because a client
 // that hangs up must not cancel a COMMIT. Errors are *Error.
 func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, error) {
-	// Validate: these checks need neither broker nor database.
+	// Validate: a valid request needs neither broker nor database for these checks.
 	known, ok := s.kinds[r.Kind]
 	if !ok {
-		return nil, txn.Errorf(txn.CodeUnknownKind, "no kind has the name %q", r.Kind)
+		return s.ReplayOr(ctx, r, txn.Errorf(txn.CodeUnknownKind, "no kind has the name %q", r.Kind))
 	}
 	kind := known.kind
 
@@ -36,7 +36,7 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 		r.Tag = kind.Tag
 	}
 	if err := r.Validate(kind); err != nil {
-		return nil, err
+		return s.ReplayOr(ctx, original, err)
 	}
 
 	r.SelectorArg = txn.PresentJSON(r.SelectorArg)
@@ -72,9 +72,7 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 	t, err = s.submitOnce(ctx, request)
 
 	metrics.Observe(request.metrics.Total, start)
-	if counter, ok := request.metrics.Outcomes[outcomeLabel(t, err)]; ok {
-		counter().Inc()
-	}
+	countOutcome(request.metrics, t, err)
 	if err == nil && !t.Replayed {
 		s.metrics.Tally.Outcome(t.State)
 	}
@@ -115,10 +113,11 @@ type submission struct {
 	deadlines   stageDeadlines
 	// A half message was sent, or the local transaction began: a client that
 	// hangs up no longer stops the request.
-	sent    atomic.Bool
-	metrics *metrics.KindSeries
-	pass    *gate.Pass
-	sizes   *provenSize
+	sent         atomic.Bool
+	metOtherKind atomic.Bool // see flight
+	metrics      *metrics.KindSeries
+	pass         *gate.Pass
+	sizes        *provenSize
 
 	check      *idCheck        // nil: the id is known to be new
 	unfinished <-chan struct{} // closed when an attempt that outlasts the answer ends; nil: there is none
@@ -145,7 +144,8 @@ func (s *Service) submitOnce(ctx context.Context, r *submission) (*txn.Transacti
 
 	for !leads {
 		t, err := s.follow(ctx, flight, r, deadline)
-		if !errors.Is(err, errLeaderLeft) || time.Now().After(r.deadlines.replay) {
+		mustLead := errors.Is(err, errLeaderLeft) || errors.Is(err, errOtherConfiguration)
+		if !mustLead || time.Now().After(r.deadlines.replay) {
 			return t, err
 		}
 		flight, leads = s.flights.join(r.ID, r.deadlines.end)
@@ -158,9 +158,11 @@ func (s *Service) submitOnce(ctx context.Context, r *submission) (*txn.Transacti
 func (s *Service) lead(ctx context.Context, flight *flight, r *submission) (t *txn.Transaction, err error) {
 	defer func() {
 		flight.leaderLeft = err != nil && !r.sent.Load() && ctx.Err() != nil
+		flight.metOtherKind = r.metOtherKind.Load()
 		s.flights.finish(r.ID, flight, t, err)
 	}()
 
+	flight.service = s
 	flight.fingerprint = r.fingerprint
 
 	t, err = s.replayOrAttempt(ctx, r)
@@ -173,12 +175,6 @@ func (s *Service) lead(ctx context.Context, flight *flight, r *submission) (t *t
 // dies after any step, a check-back or the dispatcher reads the row and finishes
 // the work: see the diagram in doc.go.
 func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction, error) {
-	// The tag is no part of the validation, because a request that was stored
-	// before its kind got fixed_tag keeps its answer.
-	if err := r.CheckFixedTag(r.kind); err != nil {
-		return nil, err
-	}
-
 	// Key lock: one request of an ordered shard key works at a time. An external
 	// kind that does not hold its key takes the lock when it is decided.
 	if r.kind.Ordered && (!r.kind.IsExternal() || r.kind.External.HoldsKey) {
@@ -283,7 +279,7 @@ func (s *Service) finish(
 		err = rejectionError(o.Transaction)
 	case txn.OutcomeTaken:
 		s.abort(ctx, r, a)
-		t, err = replayAnswer(o.Transaction, fingerprint.For(r.original, r.kind, o.Transaction))
+		t, err = s.replay(ctx, r, o.Transaction, nil)
 	case txn.OutcomeUnknown:
 		s.log.WarnContext(ctx, "the outcome of COMMIT is unknown; finding it out in the background",
 			"id", a.Request.ID, "kind", a.Kind.Name, "error", o.Err)
@@ -394,9 +390,6 @@ func claimOf(a *txn.Attempt, o txn.Outcome) txn.Claim {
 	m := a.Message
 	if a.Kind.Body == txn.BodyResult {
 		m.Body = o.Transaction.Result
-		if m.Body == nil {
-			m.Body = []byte("null")
-		}
 	}
 
 	return txn.Claim{

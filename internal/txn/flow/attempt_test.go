@@ -290,13 +290,18 @@ func TestBuffered(t *testing.T) {
 		left    string
 	}{
 		"payload":     {txn.BodyPayload, false, []string{`buffer {"n":1}`}, ""},
-		"result":      {txn.BodyResult, false, []string{`buffer null`}, ""},
+		"result":      {txn.BodyResult, false, []string{`buffer {"r":2}`}, ""},
 		"out of room": {txn.BodyPayload, true, []string{`buffer {"n":1}`, "release", "wake"}, "committed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
 				w.full = tc.full
+				w.run = func(a *txn.Attempt) txn.Outcome {
+					o := w.commit(a)
+					o.Transaction.Result = []byte(`{"r":2}`)
+					return o
+				}
 				for _, k := range w.kinds {
 					k.Body = tc.body
 				}

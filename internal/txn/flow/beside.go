@@ -30,7 +30,7 @@ func (s *Service) attemptBesideLookup(ctx context.Context, r *submission) (*txn.
 	attempt := s.startAttempt(ctx, r)
 	if s.awaitEither(ctx, r, attempt) {
 		r.unfinished = attempt.done
-		return r.replay(check.earlier, nil)
+		return s.replay(ctx, r, check.earlier, nil)
 	}
 
 	clientLeft := ctx.Err() != nil && !r.sent.Load()
@@ -43,7 +43,7 @@ func (s *Service) attemptBesideLookup(ctx context.Context, r *submission) (*txn.
 	s.startLookup(ctx, r)
 	<-check.done
 	if check.earlier != nil || check.err != nil && check.rowTime.Load() == nil {
-		return r.replay(check.earlier, check.err)
+		return s.replay(ctx, r, check.earlier, check.err)
 	}
 
 	return nil, attempt.err

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/fingerprint"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -217,7 +218,14 @@ func (s *Service) answerRepeatedDecision(
 		want = txn.StateCommitted
 	}
 
-	known, configured := s.kinds[t.Kind]
+	isOwn, err := s.decidesItself(ctx, t)
+	if err != nil {
+		return txn.DecisionAnswer{Err: err}
+	}
+
+	// The repeat of a decision gets the same answer, with the result that it has sent.
+	t.ResultIsBody = t.ResultIsBody && !fingerprint.SameValue(d.Result, t.Result)
+
 	switch {
 	case t.State == txn.StateUnknown:
 		return txn.DecisionAnswer{
@@ -225,7 +233,7 @@ func (s *Service) answerRepeatedDecision(
 		}
 	case t.State == txn.StatePrepared: // the decision was refused, for example an expiry that came too early
 		return txn.DecisionAnswer{Err: txn.DatabaseUnavailable(nil, "the transaction was not decided; try again")}
-	case configured && !known.kind.IsExternal():
+	case isOwn:
 		return txn.DecisionAnswer{
 			Err: txn.Errorf(txn.CodeConflict, "the service itself decides transactions of the kind %s", t.Kind),
 		}
@@ -239,6 +247,17 @@ func (s *Service) answerRepeatedDecision(
 			TransactionID: t.ClientID(),
 		}}
 	}
+}
+
+// decidesItself reports whether t belongs to a kind that is not external, and was
+// not external when t was decided.
+func (s *Service) decidesItself(ctx context.Context, t *txn.Transaction) (bool, error) {
+	if known, ok := s.kinds[t.Kind]; !ok || known.kind.IsExternal() {
+		return false, nil
+	}
+
+	origin, err := s.originOf(ctx, t.ID)
+	return !origin.WasPrepared, err
 }
 
 // deliveredBackoff gives the pauses between the polls of awaitDelivered.
@@ -261,6 +280,7 @@ func (s *Service) awaitDelivered(ctx context.Context, answers []txn.DecisionAnsw
 			anyPending = true
 			g.Go(func() error {
 				if current, err := s.Get(ctx, t.ID); err == nil && current.State == txn.StateCommitted {
+					current.ResultIsBody = t.ResultIsBody
 					answers[i].Transaction = current
 				}
 				return nil

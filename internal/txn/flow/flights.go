@@ -1,10 +1,12 @@
 package flow
 
 import (
+	"context"
 	"sync"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/gate"
 )
 
 // flight is the work of this process on one id that a client has chosen. The
@@ -14,21 +16,43 @@ import (
 type flight struct {
 	deadline    time.Time // the leader's deadline
 	done        chan struct{}
+	service     *Service // the leader's
 	fingerprint txn.Fingerprint
 	transaction *txn.Transaction
 	err         error
 	leaderLeft  bool // the leader's client hung up before anything was sent
+	// The id has a transaction of another kind, so the answer depends on the
+	// leader's path and key.
+	metOtherKind bool
 }
 
-// flights holds the ids that this process is working on. The zero value is ready.
-type flights struct {
+// await waits until the flight has ended, at most until the deadline.
+func (f *flight) await(ctx context.Context, pass *gate.Pass, deadline time.Time) error {
+	timeout := time.NewTimer(time.Until(deadline))
+	defer timeout.Stop()
+
+	pass.Suspend()
+	defer pass.Resume()
+
+	select {
+	case <-f.done:
+		return nil
+	case <-ctx.Done():
+		return txn.IDBusy(nil, "the request was cancelled while it waited for another request with the same id")
+	case <-timeout.C:
+		return txn.IDBusy(nil, "a request with the same id is still running")
+	}
+}
+
+// Flights holds the ids that this process is working on. The zero value is ready.
+type Flights struct {
 	mu   sync.Mutex
 	byID map[string]*flight
 }
 
 // join returns the flight of the id. If there was none, the caller leads the
 // new one and must call finish before the deadline.
-func (f *flights) join(id string, deadline time.Time) (*flight, bool) {
+func (f *Flights) join(id string, deadline time.Time) (*flight, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -43,8 +67,16 @@ func (f *flights) join(id string, deadline time.Time) (*flight, bool) {
 	return f.byID[id], true
 }
 
+// find returns the flight of the id, or nil.
+func (f *Flights) find(id string) *flight {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	return f.byID[id]
+}
+
 // finish ends the flight and gives the leader's answer to the followers.
-func (f *flights) finish(id string, finished *flight, t *txn.Transaction, err error) {
+func (f *Flights) finish(id string, finished *flight, t *txn.Transaction, err error) {
 	f.mu.Lock()
 	delete(f.byID, id)
 	f.mu.Unlock()

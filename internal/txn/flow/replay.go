@@ -17,6 +17,8 @@ import (
 //  1. Before a user's Go code runs, because a repeat must not run that code.
 //  2. First of all, after a sign of trouble; see caution.
 //  3. When the attempt takes long or has failed, whatever the cause.
+//
+// reconfigured.go looks up the ids of requests that are refused before their attempt.
 
 // replayOrAttempt answers a request whose id the client has chosen.
 func (s *Service) replayOrAttempt(ctx context.Context, r *submission) (*txn.Transaction, error) {
@@ -26,7 +28,7 @@ func (s *Service) replayOrAttempt(ctx context.Context, r *submission) (*txn.Tran
 
 	earlier, err := s.findEarlier(ctx, r)
 	if earlier != nil || err != nil {
-		return r.replay(earlier, err)
+		return s.replay(ctx, r, earlier, err)
 	}
 
 	return s.attempt(ctx, r)
@@ -39,11 +41,21 @@ func (s *Service) shouldLookUpFirst(r *submission) bool {
 }
 
 // replay turns the result of findEarlier into the request's answer.
-func (r *submission) replay(earlier *txn.Transaction, err error) (*txn.Transaction, error) {
+func (s *Service) replay(
+	ctx context.Context, r *submission, earlier *txn.Transaction, err error,
+) (*txn.Transaction, error) {
 	if err != nil {
 		return nil, err
 	}
-	return replayAnswer(earlier, fingerprint.For(r.original, r.kind, earlier))
+
+	r.metOtherKind.Store(earlier.Kind != r.Kind)
+	meant := *r.original
+	meant.Kind, err = s.meantKind(ctx, &meant, earlier)
+	if err != nil {
+		return nil, err
+	}
+
+	return replayAnswer(earlier, fingerprint.For(&meant, r.kind, earlier))
 }
 
 // findEarlier returns the transaction of an earlier request with the same id, or
@@ -53,11 +65,17 @@ func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transact
 	ctx, cancel := withTimeoutBefore(ctx, s.kinds[r.Kind].budget.Replay, r.deadlines.end)
 	defer cancel()
 
-	isLikelyNew := r.check != nil // the attempt has begun without a sign of a repeat
-	if s.deliveries.Find(r.ID) == nil && s.lookups.isNew(ctx, s.store, r.ID, s.gate.Working(), isLikelyNew) {
+	return s.findByID(ctx, r.ID, r.check)
+}
+
+// findByID is findEarlier without its timeout. check is nil unless an attempt
+// runs beside the lookup.
+func (s *Service) findByID(ctx context.Context, id string, check *idCheck) (*txn.Transaction, error) {
+	isLikelyNew := check != nil // the attempt has begun without a sign of a repeat
+	if s.deliveries.Find(id) == nil && s.lookups.isNew(ctx, s.store, id, s.gate.Working(), isLikelyNew) {
 		return nil, nil
 	}
-	if r.check.hasOwnRow() { // committed while the shared query waited
+	if check.hasOwnRow() { // committed while the shared query waited
 		return nil, nil
 	}
 
@@ -65,8 +83,8 @@ func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transact
 	for {
 		// Look for the attempt before the row is read, because an undecided
 		// attempt is forgotten only after its row exists.
-		undecided := s.deliveries.Find(r.ID)
-		t, err := s.store.Find(ctx, r.ID)
+		undecided := s.deliveries.Find(id)
+		t, err := s.store.Find(ctx, id)
 		switch {
 		case err != nil && !errors.Is(err, txn.ErrNotFound):
 			return nil, txn.WithNote(databaseError(err), nothingChanged)

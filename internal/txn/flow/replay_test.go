@@ -265,3 +265,41 @@ func TestLateQueryReadsNoRows(t *testing.T) {
 		}
 	})
 }
+
+// reloaded returns a service of the same process whose only kind has taken the
+// place of the kind plain.
+func (w *world) reloaded() *Service {
+	config := w.service.config
+	config.Flights = w.service.flights
+	kinds := []*txn.Kind{{Name: "renamed", Timeout: 5 * time.Second}}
+
+	return NewService(config, kinds, w, w, w, fakeDeliveries{w}, w.service.metrics, w.service.log)
+}
+
+// A repeat that a reload has made invalid waits for the first request, which may still commit.
+func TestRefusedRepeatWaitsForFirstRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.beforeCheck = func() error { time.Sleep(time.Second); return nil }
+		first := w.submitInBackground(newRequest("plain", "tx-1"))
+		synctest.Wait()
+
+		got, err := w.reloaded().Submit(t.Context(), newRequest("plain", "tx-1"))
+		if err != nil || !got.Replayed {
+			t.Errorf("got %+v, %v; want the first request's answer", got, err)
+		}
+		<-first
+	})
+}
+
+// Without the database, nobody knows that a refused request has changed nothing.
+func TestRefusalNeedsLookup(t *testing.T) {
+	w := newWorld(t)
+	w.find = func(context.Context, string) (*txn.Transaction, error) { return nil, errors.New("down") }
+
+	for id, want := range map[string]txn.Code{"tx-1": txn.CodeDatabaseUnavailable, "": txn.CodeUnknownKind} {
+		if _, err := w.submit("gone", id); txn.CodeOf(err) != want {
+			t.Errorf("id %q: got %v, want %s", id, err, want)
+		}
+	}
+}

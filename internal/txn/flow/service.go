@@ -1,6 +1,7 @@
 package flow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -25,6 +26,11 @@ type Config struct {
 	// so that the request fails before its commit. It is nil if there is no
 	// proxy.
 	Refusals func(ctx context.Context, m *txn.Message) []*txn.SendError
+	// Flights is shared by the services of a process, so that a repeat after a
+	// reload waits for the first request. nil: the service has its own.
+	Flights *Flights
+	// Origins is nil if the kinds never change.
+	Origins txn.Origins
 	// Reached is called with the name of each point that an attempt reaches, so
 	// that tests can stop the process there; nil in production builds.
 	Reached func(point string)
@@ -42,7 +48,8 @@ type Service struct {
 	log           *slog.Logger
 	gate          *gate.Gate
 	decisionSlots chan struct{} // slots for requests that decide transactions; MaxInFlight of them
-	flights       flights
+	refusedGroup  *gate.Group   // of the requests in ReplayOr
+	flights       *Flights
 	lookups       lookups
 	keyLocks      keyLocks
 	background    sync.WaitGroup // attempts and lookups, which can outlast their requests
@@ -77,6 +84,7 @@ func NewService(
 		deliveries:    deliveries,
 		metrics:       metrics,
 		log:           log,
+		flights:       cmp.Or(config.Flights, new(Flights)),
 		decisionSlots: make(chan struct{}, config.MaxInFlight),
 		gate: gate.New(gate.Config{
 			MaxInFlight:    config.MaxInFlight,
@@ -87,6 +95,7 @@ func NewService(
 	}
 	s.halves = Halves{Broker: broker, Queues: routing, Timing: &s.config.Timing, Metrics: metrics, Log: log}
 
+	s.refusedGroup = s.gate.NewGroup()
 	for _, kind := range kinds {
 		s.kinds[kind.Name] = kindState{
 			kind:      kind,
@@ -131,6 +140,7 @@ func (s *Service) Get(ctx context.Context, id string) (*txn.Transaction, error) 
 	switch {
 	case err == nil && (!t.Abandoned || undecided == nil):
 		updatePendingReasons(t, s.deliveries)
+		s.markResult(t)
 		return t, nil
 	case undecided != nil:
 		return unknownTransaction(undecided), nil
@@ -166,7 +176,16 @@ func (s *Service) Redeliver(ctx context.Context, id, by string) (*txn.Transactio
 
 	s.deliveries.WakeAll(t.Waiting())
 	updatePendingReasons(t, s.deliveries)
+	s.markResult(t)
 	return t, nil
+}
+
+// markResult sets ResultIsBody if a further message has the result as its body.
+// The row tells that only for the transaction's own message.
+func (s *Service) markResult(t *txn.Transaction) {
+	if known, ok := s.kinds[t.Kind]; ok && len(t.Further) > 0 && known.kind.SendsResultFurther() {
+		t.ResultIsBody = true
+	}
 }
 
 // reached tells a test that the flow has reached a point.

@@ -1,4 +1,4 @@
-// The document needs a key where TXSVC_OPENAPI_KEY=1 is set. The page keeps it in memory only.
+// If the service has keys, the document shows kinds only to a key. The page keeps it in memory only.
 function show(key) {
   SwaggerUIBundle({
     url: '/openapi.yaml', dom_id: '#api', deepLinking: true, persistAuthorization: false,
@@ -15,7 +15,8 @@ ask.addEventListener('submit', (event) => {
   event.preventDefault();
   show(document.getElementById('key').value);
 });
-fetch('/openapi.yaml', {method: 'HEAD'}).then((answer) => {
-  ask.hidden = answer.status !== 401;
-  if (ask.hidden) show('');
+fetch('/openapi.yaml').then(async (answer) => {
+  const isRefused = answer.status === 401;
+  ask.hidden = !isRefused && !/^security:/m.test(await answer.text());
+  if (!isRefused) show('');
 });

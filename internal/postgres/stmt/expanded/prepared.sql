@@ -133,57 +133,58 @@ SELECT id, 'asked', NULL, $2 FROM postponed WHERE is_question;
 
 -- $1: id
 -- $2: kind
--- $3: tenant
--- $4: fingerprint
--- $5: topic
--- $6: shard_key
--- $7: tag
--- $8: keys
--- $9: properties
--- $10: traceparent
--- $11: body
--- $12: broker
--- $13: queue_id
--- $14: selector
--- $15: reason
--- $16: uniq_key
--- $17: commit_log_offset
--- $18: queue_offset
--- $19: outbox
--- $20: ordered
--- $21: created_at
--- $22: expires_after
--- $23: due_after
--- $24: holds
+-- $3: path
+-- $4: tenant
+-- $5: fingerprint
+-- $6: topic
+-- $7: shard_key
+-- $8: tag
+-- $9: keys
+-- $10: properties
+-- $11: traceparent
+-- $12: body
+-- $13: broker
+-- $14: queue_id
+-- $15: selector
+-- $16: reason
+-- $17: uniq_key
+-- $18: commit_log_offset
+-- $19: queue_offset
+-- $20: outbox
+-- $21: ordered
+-- $22: created_at
+-- $23: expires_after
+-- $24: due_after
+-- $25: holds
 PREPARE prepared_prepare AS
 WITH written AS (
     INSERT INTO txsvc.transactions AS t (
-        id, kind, state, delivery, tenant, fingerprint,
+        id, kind, path, state, delivery, tenant, fingerprint,
         topic, shard_key, tag, keys, properties, traceparent, body,
         broker, queue_id, selector, reason,
         uniq_key, commit_log_offset, queue_offset, outbox, ordered,
         created_at, expires_at)
     VALUES (
-        $1, $2, 'prepared', 'none', $3, $4,
-        $5, $6, $7, $8, $9::jsonb, $10, $11,
-        $12, $13, $14, $15,
-        $16, $17, $18, $19, $20,
-        $21, clock_timestamp() + $22::interval)
+        $1, $2, $3, 'prepared', 'none', $4, $5,
+        $6, $7, $8, $9, $10::jsonb, $11, $12,
+        $13, $14, $15, $16,
+        $17, $18, $19, $20, $21,
+        $22, clock_timestamp() + $23::interval)
     ON CONFLICT (id) DO UPDATE
-    SET kind = excluded.kind, state = excluded.state, delivery = excluded.delivery,
+    SET kind = excluded.kind, path = excluded.path, state = excluded.state, delivery = excluded.delivery,
         tenant = excluded.tenant, fingerprint = excluded.fingerprint,
         topic = excluded.topic, shard_key = excluded.shard_key, tag = excluded.tag, keys = excluded.keys,
         properties = excluded.properties, traceparent = excluded.traceparent, body = excluded.body,
         broker = excluded.broker, queue_id = excluded.queue_id, selector = excluded.selector, reason = excluded.reason,
         uniq_key = excluded.uniq_key, commit_log_offset = excluded.commit_log_offset,
         queue_offset = excluded.queue_offset, outbox = excluded.outbox, ordered = excluded.ordered,
-        created_at = excluded.created_at, expires_at = clock_timestamp() + $22::interval,
+        created_at = excluded.created_at, expires_at = clock_timestamp() + $23::interval,
         decided_at = NULL, abandoned = false
     WHERE t.abandoned AND NOT (excluded.uniq_key = ANY (coalesce(t.fenced, '{}')))
     RETURNING id, kind, expires_at
 )
 INSERT INTO txsvc.prepared (id, kind, expires_at, due_at, holds)
-SELECT id, kind, expires_at, least(clock_timestamp() + $23::interval, expires_at), $24::bigint
+SELECT id, kind, expires_at, least(clock_timestamp() + $24::interval, expires_at), $25::bigint
 FROM written
 RETURNING expires_at;
 

@@ -850,43 +850,44 @@ SELECT id, topic, broker, shard_key, ordered FROM redelivered ORDER BY created_a
 -- $1: id
 -- $2: tenant
 -- $3: kind
--- $4: fingerprint
--- $5: state
--- $6: delivery
--- $7: result
--- $8: rejection
--- $9: topic
--- $10: shard_key
--- $11: tag
--- $12: keys
--- $13: properties
--- $14: traceparent
--- $15: body
--- $16: broker
--- $17: queue_id
--- $18: selector
--- $19: reason
--- $20: uniq_key
--- $21: commit_log_offset
--- $22: queue_offset
--- $23: created_at
--- $24: lease
+-- $4: path
+-- $5: fingerprint
+-- $6: state
+-- $7: delivery
+-- $8: result
+-- $9: rejection
+-- $10: topic
+-- $11: shard_key
+-- $12: tag
+-- $13: keys
+-- $14: properties
+-- $15: traceparent
+-- $16: body
+-- $17: broker
+-- $18: queue_id
+-- $19: selector
+-- $20: reason
+-- $21: uniq_key
+-- $22: commit_log_offset
+-- $23: queue_offset
+-- $24: created_at
+-- $25: lease
 PREPARE rows_refuse AS
-INSERT INTO txsvc.transactions AS t (id, tenant, kind, fingerprint, state, delivery, result, rejection,
+INSERT INTO txsvc.transactions AS t (id, tenant, kind, path, fingerprint, state, delivery, result, rejection,
 topic, shard_key, tag, keys, properties, traceparent, body,
 broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
-created_at, decided_at, lease_until, abandoned) VALUES ($1, $2, $3, $4, $5, $6, $7, $8,
-$9, $10, $11, $12, $13, $14, $15,
-$16, $17, $18, $19, $20, $21, $22,
-$23, clock_timestamp(), clock_timestamp() + $24::interval, false)
+created_at, decided_at, lease_until, abandoned) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9,
+$10, $11, $12, $13, $14, $15, $16,
+$17, $18, $19, $20, $21, $22, $23,
+$24, clock_timestamp(), clock_timestamp() + $25::interval, false)
 ON CONFLICT (id) DO UPDATE
-SET (id, tenant, kind, fingerprint, state, delivery, result, rejection,
+SET (id, tenant, kind, path, fingerprint, state, delivery, result, rejection,
 topic, shard_key, tag, keys, properties, traceparent, body,
 broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
-created_at, decided_at, lease_until, abandoned) = ($1, $2, $3, $4, $5, $6, $7, $8,
-$9, $10, $11, $12, $13, $14, $15,
-$16, $17, $18, $19, $20, $21, $22,
-$23, clock_timestamp(), clock_timestamp() + $24::interval, false)
+created_at, decided_at, lease_until, abandoned) = ($1, $2, $3, $4, $5, $6, $7, $8, $9,
+$10, $11, $12, $13, $14, $15, $16,
+$17, $18, $19, $20, $21, $22, $23,
+$24, clock_timestamp(), clock_timestamp() + $25::interval, false)
 WHERE t.abandoned
 RETURNING decided_at;
 
@@ -894,42 +895,43 @@ RETURNING decided_at;
 -- $1: id
 -- $2: tenant
 -- $3: kind
--- $4: fingerprint
--- $5: state
--- $6: delivery
--- $7: result
--- $8: rejection
--- $9: topic
--- $10: shard_key
--- $11: tag
--- $12: keys
--- $13: properties
--- $14: traceparent
--- $15: body
--- $16: broker
--- $17: queue_id
--- $18: selector
--- $19: reason
--- $20: uniq_key
--- $21: commit_log_offset
--- $22: queue_offset
--- $23: created_at
--- $24: lease
--- $25: outbox
--- $26: ordered
+-- $4: path
+-- $5: fingerprint
+-- $6: state
+-- $7: delivery
+-- $8: result
+-- $9: rejection
+-- $10: topic
+-- $11: shard_key
+-- $12: tag
+-- $13: keys
+-- $14: properties
+-- $15: traceparent
+-- $16: body
+-- $17: broker
+-- $18: queue_id
+-- $19: selector
+-- $20: reason
+-- $21: uniq_key
+-- $22: commit_log_offset
+-- $23: queue_offset
+-- $24: created_at
+-- $25: lease
+-- $26: outbox
+-- $27: ordered
 PREPARE rows_replace AS
 UPDATE txsvc.transactions t
-SET (id, tenant, kind, fingerprint, state, delivery, result, rejection,
+SET (id, tenant, kind, path, fingerprint, state, delivery, result, rejection,
 topic, shard_key, tag, keys, properties, traceparent, body,
 broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
-created_at, decided_at, lease_until, abandoned) = ($1, $2, $3, $4, $5, $6, $7, $8,
-$9, $10, $11, $12, $13, $14, $15,
-$16, $17, $18, $19, $20, $21, $22,
-$23, clock_timestamp(), clock_timestamp() + $24::interval, false),
-    outbox = $25,
-    ordered = $26,
-    line = CASE WHEN $26 THEN nextval('txsvc.line') END
-WHERE id = $1 AND t.abandoned AND NOT ($20 = ANY (coalesce(t.fenced, '{}')))
+created_at, decided_at, lease_until, abandoned) = ($1, $2, $3, $4, $5, $6, $7, $8, $9,
+$10, $11, $12, $13, $14, $15, $16,
+$17, $18, $19, $20, $21, $22, $23,
+$24, clock_timestamp(), clock_timestamp() + $25::interval, false),
+    outbox = $26,
+    ordered = $27,
+    line = CASE WHEN $27 THEN nextval('txsvc.line') END
+WHERE id = $1 AND t.abandoned AND NOT ($21 = ANY (coalesce(t.fenced, '{}')))
 RETURNING decided_at;
 
 
@@ -980,6 +982,13 @@ PREPARE rows_selectKnownRows AS
 SELECT id FROM txsvc.transactions WHERE id = ANY ($1);
 
 
+-- $1: id
+PREPARE rows_selectOrigin AS
+SELECT coalesce(path, ''), path IS NULL,
+    EXISTS (SELECT FROM txsvc.history WHERE transaction_id = $1 AND event = 'decided')
+FROM txsvc.transactions WHERE id = $1 AND NOT abandoned;
+
+
 -- $1: scans
 -- $2: floors
 PREPARE rows_selectOverdue AS
@@ -1026,7 +1035,8 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
     CASE WHEN octet_length(result::text) > $1 THEN octet_length(result::text) ELSE 0 END AS oversize,
     rejection,
     coalesce(last_error, '') AS pending_reason,
-    txsvc.may_be_lost()
+    txsvc.may_be_lost(),
+    state = 'committed' AND outbox AND result IS NOT NULL AND body IS NULL AND drops_body IS NULL AS result_is_body
 FROM txsvc.transactions t WHERE id = $2;
 
 
