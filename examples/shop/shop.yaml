@@ -1,6 +1,5 @@
 # The shard key of each request is the order's id, so consumers see the events
-# of an order in their order. With fixed_tag, a client cannot send the tag of
-# another kind.
+# of an order in their order. A client cannot send the tag of another kind.
 topics:
   shop-events: {ordered: true}
 
@@ -8,9 +7,7 @@ kinds:
   order.place:
     path: /v1/orders
     topic: shop-events
-    ordered: true
     tag: placed
-    fixed_tag: true
     local:
       sql:
         - check: |
@@ -32,9 +29,7 @@ kinds:
   order.pay:
     path: /v1/payments
     topic: shop-events
-    ordered: true
     tag: paid
-    fixed_tag: true
     local:
       sql:
         - check: select 1 from shop.orders where id = @shard_key
@@ -52,9 +47,7 @@ kinds:
   order.expire:
     path: /v1/expirations
     topic: shop-events
-    ordered: true
     tag: expired
-    fixed_tag: true
     local:
       sql:
         - check: update shop.orders set status = 'expired' where id = @shard_key and status = 'open' returning 1

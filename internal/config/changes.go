@@ -8,7 +8,7 @@ import (
 
 // Changes compares this file with an earlier one. It returns the added, removed
 // and changed kinds and topics, sorted, by names such as kinds.order.create. A
-// kind also counts as changed when its schema file has changed.
+// kind also counts as changed when its schema file or an inherited option has changed.
 func (file *File) Changes(earlier *File) (added, removed, changed []string) {
 	// The lists are not nil, so that JSON logs show [] instead of null.
 	added = []string{}
@@ -37,7 +37,8 @@ func (file *File) Changes(earlier *File) (added, removed, changed []string) {
 			continue
 		}
 
-		if !bytes.Equal(schemaDocument(kind), schemaDocument(before)) {
+		hasOtherDefaults := kind.Ordered != before.Ordered || kind.FixedTag != before.FixedTag
+		if hasOtherDefaults || !bytes.Equal(schemaDocument(kind), schemaDocument(before)) {
 			changed = append(changed, path)
 		}
 	}

@@ -59,6 +59,18 @@ type Local struct {
 	PlaceInSQL func(statement, character int) Place
 }
 
+// neverHasResult reports whether the last SQL statement cannot give a result.
+func (l *Local) neverHasResult() bool {
+	last := len(l.SQL) - 1
+	if last < 0 {
+		return false
+	}
+
+	_, isCheck := l.Checks[last]
+	_, returnsRows := l.SQL[last].Query()
+	return isCheck || !returnsRows && !l.SQL[last].Calls()
+}
+
 // SQLOptions are the options of a local transaction in SQL.
 type SQLOptions struct {
 	Isolation    string                     // the level as SQL spells it; empty: the database's default

@@ -594,6 +594,24 @@ func TestParseRefuses(t *testing.T) {
 				"and has the same topic: one key would go to two queues",
 		},
 		{"batch is a number", kind("batch: 1"), "3:12: kinds.a.b.batch: must be true or false"},
+		{
+			"the topic's order, and another selector",
+			kind("selector: {type: consistent}") + "topics:\n  t: {ordered: true}\n",
+			"2:3: kinds.a.b: is ordered like its topic, unless it has ordered: false, so it needs the selector of " +
+				"the topic, which is ordered, too, and has the same topic: one key would go to two queues",
+		},
+		{
+			"a tag from the payload on a topic with tags",
+			kind("tag: x\nmessages: [{topic: t, tag: /payload/tag}]"),
+			"2:3: kinds.a.b: requests choose the tag of messages[0], and the topic t has fixed tags; " +
+				"give it a text or a pointer into /result, or set fixed_tag: false",
+		},
+		{
+			"body: result, and no statement that returns a row",
+			"kinds:\n  a.b:\n    body: result\n    delivery: outbox\n    topic: t\n    local: {sql: delete from t}\n",
+			"3:11: kinds.a.b.body: result needs a last statement that returns a row and is not a check, " +
+				"such as an insert with returning",
+		},
 		{"fixed_tag is a tag", kind("fixed_tag: paid"), "3:16: kinds.a.b.fixed_tag: must be true or false"},
 		{
 			"fixed_tag, and a tag from the payload",

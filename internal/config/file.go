@@ -70,8 +70,9 @@ func (r *fileReader) file() *File {
 	}
 
 	file.applyDefaultSelectors()
+	r.inheritOrder(file)
 	r.checkOrder(file)
-	r.warnUnorderedKinds(file)
+	r.fixTags(file)
 
 	return file
 }

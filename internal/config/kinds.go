@@ -3,7 +3,6 @@ package config
 import (
 	"io/fs"
 	"path"
-	"strings"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -30,14 +29,20 @@ const minResultLimit = 1 << 10
 // kindReader reads kinds.
 type kindReader struct {
 	*reader
-	selectors           *selectorReader
-	locals              localReader
-	dir                 fs.FS             // where the schemas are
-	kindByPath          map[string]string // the kind that uses each URL path
-	topicRefs           []entry           // the topics that kinds name
-	orderedKinds        []entry           // the ordered kinds, with the field that makes them ordered
-	isEmpty             bool              // the file says that it has no kinds
-	implicitlyUnordered []entry           // the kinds that do not have the field ordered
+	selectors  *selectorReader
+	locals     localReader
+	dir        fs.FS             // where the schemas are
+	kindByPath map[string]string // the kind that uses each URL path
+	topicRefs  []entry           // the topics that kinds name
+	read       []kindFields      // the kinds, in the order of the file
+	isEmpty    bool              // the file says that it has no kinds
+}
+
+// kindFields has the fields of a kind whose defaults depend on other parts of
+// the file. A field is nil if the kind does not have it.
+type kindFields struct {
+	entry
+	ordered, fixedTag *field
 }
 
 func (r *kindReader) readKinds(f field, file *File) {
@@ -64,7 +69,8 @@ func (r *kindReader) kind(e entry) Kind {
 	}
 
 	// These fields are kept for the checks that involve several of them.
-	var batch, body, timeout, messages, fixedTag field
+	var batch, body, timeout, messages field
+	own := kindFields{entry: e}
 	seen := r.readFields(entries, map[string]func(field){
 		"path": func(f field) {
 			kind.Path = r.endpoint(f, e.name)
@@ -77,9 +83,7 @@ func (r *kindReader) kind(e entry) Kind {
 		"selector": func(f field) { kind.Selector = r.selectors.selector(f) },
 		"ordered": func(f field) {
 			kind.Ordered = r.bool(f)
-			if kind.Ordered {
-				r.orderedKinds = append(r.orderedKinds, entry{name: e.name, field: f})
-			}
+			own.ordered = &f
 		},
 		"delivery": func(f field) { kind.Via = oneOf(r.reader, f, txn.ViaHalf, txn.ViaOutbox) },
 		"fallback": func(f field) { kind.Fallback = oneOf(r.reader, f, txn.FallbackReject, txn.FallbackOutbox) },
@@ -98,7 +102,7 @@ func (r *kindReader) kind(e entry) Kind {
 		},
 		"fixed_tag": func(f field) {
 			kind.FixedTag = r.bool(f)
-			fixedTag = f
+			own.fixedTag = &f
 		},
 		"keep_body":    func(f field) { kind.RetainBody = r.bool(f) },
 		"result_limit": func(f field) { kind.ResultLimit = r.size(f, minResultLimit, txn.MaxResultLimit) },
@@ -110,6 +114,11 @@ func (r *kindReader) kind(e entry) Kind {
 
 	if kind.Body == txn.BodyResult && kind.Via != txn.ViaOutbox {
 		r.addProblem(body, "result needs delivery: outbox; a half message is stored before there is a result")
+	}
+
+	if kind.Body == txn.BodyResult && kind.Local.neverHasResult() {
+		r.addProblem(body, "result needs a last statement that returns a row and is not a check, "+
+			"such as an insert with returning")
 	}
 
 	if kind.Local.External != nil {
@@ -126,13 +135,7 @@ func (r *kindReader) kind(e entry) Kind {
 		}
 	}
 
-	if kind.FixedTag {
-		r.checkFixedTags(fixedTag, kind.Messages)
-	}
-
-	if !seen["ordered"] {
-		r.implicitlyUnordered = append(r.implicitlyUnordered, e)
-	}
+	r.read = append(r.read, own)
 
 	for _, name := range []string{"topic", "local"} {
 		if !seen[name] {
@@ -141,21 +144,6 @@ func (r *kindReader) kind(e entry) Kind {
 	}
 
 	return kind
-}
-
-// checkFixedTags refuses further messages that take their tag from the request,
-// because a client could choose a tag through them in spite of fixed_tag.
-func (r *kindReader) checkFixedTags(f field, rules []txn.MessageRule) {
-	for i, rule := range rules {
-		source := rule.Tag
-		if strings.HasPrefix(source, "/item") {
-			source = rule.Each
-		}
-
-		if strings.HasPrefix(source, "/payload") || source == "/shard_key" {
-			r.addProblem(f, "requests choose the tag of messages[%d]; give it a text, or a pointer into /result", i)
-		}
-	}
 }
 
 // readTopic reads the name of a kind's topic. checkTopicsDeclared later checks the

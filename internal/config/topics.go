@@ -106,14 +106,29 @@ func (r *fileReader) checkOrder(file *File) {
 	first := make(map[string]orderedSelector) // by topic: the first ordered selector, which all others must equal
 	for _, e := range r.orderedTopics {
 		topic := file.Topics[e.name]
-		if text, ok := r.orderedSelectorText(e.field, topic.Selector); ok {
+		report := func(mistake string) { r.addProblem(e.field, "%s", mistake) }
+		if text, ok := r.orderedSelectorText(topic.Selector, report); ok {
 			first[e.name] = orderedSelector{"the topic", text}
 		}
 	}
 
-	for _, e := range r.kindReader.orderedKinds {
+	for _, e := range r.kindReader.read {
 		kind := file.Kinds[e.name]
-		text, ok := r.orderedSelectorText(e.field, kind.Selector)
+		if !kind.Ordered {
+			continue
+		}
+
+		report := func(mistake string) { r.addProblem(*e.ordered, "%s", mistake) }
+		if e.ordered == nil {
+			if _, isValid := first[kind.Topic]; !isValid {
+				continue // the mistake is noted already, at the topic
+			}
+			report = func(mistake string) {
+				r.addKeyProblem(e.entry, "is ordered like its topic, unless it has ordered: false, so it %s", mistake)
+			}
+		}
+
+		text, ok := r.orderedSelectorText(kind.Selector, report)
 		if !ok {
 			continue
 		}
@@ -122,39 +137,33 @@ func (r *fileReader) checkOrder(file *File) {
 		case !ok:
 			first[kind.Topic] = orderedSelector{"the kind " + e.name, text}
 		case other.text != text:
-			r.addProblem(e.field, "needs the selector of %s, which is ordered, too, and has the same topic: "+
-				"one key would go to two queues", other.owner)
+			report("needs the selector of " + other.owner + ", which is ordered, too, and has the same topic: " +
+				"one key would go to two queues")
 		}
 	}
 }
 
-// warnUnorderedKinds warns about kinds that may expect to inherit the order of
-// their topic. They do inherit its selector, so the mistake is easy to make.
-func (r *fileReader) warnUnorderedKinds(file *File) {
-	for _, e := range r.kindReader.implicitlyUnordered {
-		topic := file.Kinds[e.name].Topic
-		if !file.Topics[topic].Ordered {
-			continue
+// inheritOrder gives each kind without the field ordered the value of its topic.
+func (r *fileReader) inheritOrder(file *File) {
+	for _, e := range r.kindReader.read {
+		if kind := file.Kinds[e.name]; e.ordered == nil {
+			kind.Ordered = file.Topics[kind.Topic].Ordered
+			file.Kinds[e.name] = kind
 		}
-
-		line, column := position(e.key)
-		message := "is not ordered, although its topic " + topic + " is: a topic does not order its kinds; " +
-			"add ordered: true to the kind, or ordered: false if it needs no order"
-		r.warnings = append(r.warnings, Problem{Line: line, Column: column, Path: e.path, Message: message})
 	}
 }
 
 // orderedSelectorText returns a text that is equal for equal selectors. It returns
 // false if the selector is invalid, or may send one shard key to several
 // queues; the mistake is then noted.
-func (r *fileReader) orderedSelectorText(f field, spec selector.Spec) (string, bool) {
+func (r *fileReader) orderedSelectorText(spec selector.Spec, report func(mistake string)) (string, bool) {
 	s, err := r.selectors.types.New(spec)
 	if err != nil {
 		return "", false // the mistake is noted already, at the selector
 	}
 
 	if why := selector.SplitsKeys(s); why != "" {
-		r.addProblem(f, "needs a selector that keeps a shard key in one queue; %s", why)
+		report("needs a selector that keeps a shard key in one queue; " + why)
 		return "", false
 	}
 

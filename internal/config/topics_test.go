@@ -4,11 +4,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/txsvc/txsvc/internal/config"
 )
 
-func TestKindOnOrderedTopic(t *testing.T) {
+func TestKindInheritsOrder(t *testing.T) {
 	t.Parallel()
 
 	file, err := parse(`kinds:
@@ -26,16 +24,54 @@ topics:
 		t.Fatal(err)
 	}
 
-	const message = "is not ordered, although its topic lines is: a topic does not order its kinds; " +
-		"add ordered: true to the kind, or ordered: false if it needs no order"
-	want := []config.Problem{
-		{Line: 2, Column: 3, Path: "kinds.silent", Message: message},
-		{Line: 3, Column: 3, Path: "kinds.copy", Message: message},
+	got := make(map[string]bool)
+	for name, kind := range file.Kinds {
+		got[name] = kind.Ordered
 	}
-	if diff := cmp.Diff(want, file.Warnings); diff != "" {
-		t.Errorf("warnings (-want +got):\n%s", diff)
+
+	want := map[string]bool{
+		"silent": true, "copy": true, "ordered": true, "unordered": false, "merged": false, "further": false,
 	}
-	if file.Kinds["silent"].Ordered {
-		t.Error("got an ordered kind, want it unordered")
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("ordered kinds (-want +got):\n%s", diff)
+	}
+	if len(file.Warnings) > 0 {
+		t.Errorf("got the warnings %v, want none", file.Warnings)
+	}
+}
+
+func TestKindInheritsHeldKey(t *testing.T) {
+	t.Parallel()
+
+	_, err := parse("topics: {t: {ordered: true}}\nkinds: {a: {topic: t, local: {external: {hold_key: true, " +
+		"expires_after: 1h}}}}")
+	if err != nil {
+		t.Errorf("got %v, want hold_key to accept the topic's order", err)
+	}
+}
+
+func TestFixedTagIsTheDefaultOnTopicsWithTags(t *testing.T) {
+	t.Parallel()
+
+	file, err := parse(`kinds:
+  earlier: {topic: tagged, local: {handler: h}}
+  tagged: {topic: tagged, tag: paid, local: {handler: h}}
+  free: {topic: tagged, fixed_tag: false, local: {handler: h}, messages: [{topic: tagged, tag: /payload/tag}]}
+  plain: {topic: plain, local: {handler: h}, messages: [{topic: timers, tag: due}, {topic: plain, tag: /shard_key}]}
+  timer: {topic: timers, local: {handler: h}}
+  asked: {topic: plain, fixed_tag: true, local: {handler: h}}
+`)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	got := make(map[string]bool)
+	for name, kind := range file.Kinds {
+		got[name] = kind.FixedTag
+	}
+
+	want := map[string]bool{"earlier": true, "tagged": true, "free": false, "plain": false, "timer": true, "asked": true}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("kinds with fixed tags (-want +got):\n%s", diff)
 	}
 }

@@ -19,11 +19,12 @@ import (
 
 // kindsOfEachWay has a kind for each way of a transaction's message.
 const kindsOfEachWay = `kinds:
-  half: {topic: %[1]s, local: {sql: select 1}}
-  outbox: {topic: %[1]s, delivery: outbox, local: {sql: select 1}}
-  external: {topic: %[1]s, local: {external: {expires_after: 1h}}}
+  half: {topic: %[1]s, ordered: false, local: {sql: select 1}}
+  outbox: {topic: %[1]s, ordered: false, delivery: outbox, local: {sql: select 1}}
+  external: {topic: %[1]s, ordered: false, local: {external: {expires_after: 1h}}}
   further:
     topic: %[1]s
+    ordered: false
     local: {sql: select 1}
     messages: [{topic: %[1]s, shard_key: /payload/key, tag: /payload/tag, keys: [/payload/k], properties: {p: /payload/p}, body: /payload/body}]
 topics: {%[1]s: {ordered: true}}

@@ -31,10 +31,10 @@ const (
 	compatKinds        = `
 topics: {compat: {ordered: true}}
 kinds:
-  order.create: {path: /v1/orders, topic: compat, tag: created, local: {handler: orders}}
-  ordered: {topic: compat, ordered: true, local: {sql: "%[1]s"}}
-  fallback: {topic: compat, fallback: outbox, local: {sql: "%[1]s"}}
-  outbox: {topic: compat, delivery: outbox, local: {sql: "%[1]s"}}
+  order.create: {path: /v1/orders, topic: compat, ordered: false, tag: created, fixed_tag: false, local: {handler: orders}}
+  ordered: {topic: compat, ordered: true, fixed_tag: false, local: {sql: "%[1]s"}}
+  fallback: {topic: compat, ordered: false, fallback: outbox, fixed_tag: false, local: {sql: "%[1]s"}}
+  outbox: {topic: compat, ordered: false, delivery: outbox, fixed_tag: false, local: {sql: "%[1]s"}}
 `
 )
 

@@ -65,6 +65,9 @@ func (b *inbox) of(group string) []consumed {
 func TestConsumersAndToolsOfRocketMQ(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(
+		"kinds: {order.create: {path: /v1/orders, topic: %s, tag: created, fixed_tag: false, local: {handler: orders}}}",
+		e.Topic))
 	s := e.Start().Ready()
 
 	created := postTagged(e, s, "created")

@@ -79,10 +79,10 @@ func TestDatabaseReset(t *testing.T) {
 	e := servicetest.NewEnv(t)
 	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
-  half: {topic: %[1]s, local: {sql: select 1 as n}}
+  half: {topic: %[1]s, ordered: false, local: {sql: select 1 as n}}
   ordered: {topic: %[1]s, ordered: true, local: {sql: select 1 as n}}
-  outbox: {topic: %[1]s, delivery: outbox, local: {sql: select 1 as n}}
-  further: {topic: %[1]s, local: {sql: select 1 as n}, messages: [{topic: %[1]s, shard_key: /result/n, body: /result}]}
+  outbox: {topic: %[1]s, ordered: false, delivery: outbox, local: {sql: select 1 as n}}
+  further: {topic: %[1]s, ordered: false, local: {sql: select 1 as n}, messages: [{topic: %[1]s, shard_key: /result/n, body: /result}]}
 topics: {%[1]s: {ordered: true}}
 `, e.Topic))
 	s := e.Start().Ready()

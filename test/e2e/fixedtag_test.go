@@ -10,20 +10,19 @@ import (
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-// TestFixedTag: no request chooses the tag of a kind with fixed_tag, but a
-// request that was stored before the option was set keeps its answer.
+// TestFixedTag: no request chooses the tag of a kind on a topic with tags, but
+// a request that was stored with fixed_tag: false keeps its answer.
 func TestFixedTag(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
 	const kinds = `
 kinds:
-  half: {topic: %[1]s, tag: placed, fixed_tag: %[2]t, path: /v1/orders, local: {sql: select 1}}
-  outbox: {topic: %[1]s, tag: placed, fixed_tag: %[2]t, delivery: outbox, local: {sql: select 1}}
-  external: {topic: %[1]s, tag: placed, fixed_tag: %[2]t, local: {external: {}}}
-  untagged: {topic: %[1]s, fixed_tag: %[2]t, local: {sql: select 1}}
+  half: {topic: %[1]s, tag: placed, %[2]spath: /v1/orders, local: {sql: select 1}}
+  outbox: {topic: %[1]s, tag: placed, %[2]sdelivery: outbox, local: {sql: select 1}}
+  external: {topic: %[1]s, tag: placed, %[2]slocal: {external: {}}}
+  untagged: {topic: %[1]s, %[2]slocal: {sql: select 1}}
   further:
     topic: %[1]s
-    fixed_tag: %[2]t
     local: {sql: select 1}
     messages: [{topic: %[1]s, tag: /result/tag}, {topic: %[1]s, each: /result/all, tag: /item}]
 `
@@ -31,13 +30,13 @@ kinds:
 		return fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": "k", "payload": {}, %s}`, kind, id, fields)
 	}
 
-	e.Config = e.WriteConfig(fmt.Sprintf(kinds, e.Topic, false))
+	e.Config = e.WriteConfig(fmt.Sprintf(kinds, e.Topic, "fixed_tag: false, "))
 	s := e.Start().Ready()
 	earlier := request("half", "earlier", `"tag": "paid"`)
 	s.MustPost("/v1/transactions", earlier, http.StatusCreated)
 	s.Stop()
 
-	e.Config = e.WriteConfig(fmt.Sprintf(kinds, e.Topic, true))
+	e.Config = e.WriteConfig(fmt.Sprintf(kinds, e.Topic, ""))
 	s = e.Start().Ready()
 	if a := s.MustPost("/v1/transactions", earlier, http.StatusCreated); !a.Replayed {
 		t.Errorf("got %s, want a replay", a.Raw)

@@ -26,7 +26,7 @@ kinds:
   half: {topic: %[1]s, ordered: true, local: {sql: "%[2]s"}}
   outbox: {topic: %[1]s, ordered: true, delivery: outbox, body: result, local: {sql: "%[2]s"}}
   fallback: {topic: %[1]s, ordered: true, fallback: outbox, local: {sql: "%[2]s"}}
-  unordered: {topic: %[1]s, delivery: outbox, local: {sql: "%[2]s"}}
+  unordered: {topic: %[1]s, ordered: false, delivery: outbox, local: {sql: "%[2]s"}}
   held:
     topic: %[1]s
     ordered: true

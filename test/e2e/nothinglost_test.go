@@ -31,8 +31,8 @@ func newRepairFixture(t *testing.T, stack *devstack.Stack, databaseURL string) *
 	t.Helper()
 	e := withCountedKinds(servicetest.NewEnvOn(t, databaseURL, stack.Nameservers()))
 	e.Config = e.WriteConfig(fmt.Sprintf(countedKinds+`
-  tracked: {topic: %[1]s, local: {sql: "%[2]s"}}
-  external: {topic: %[1]s, local: {external: {expires_after: 1h}}}
+  tracked: {topic: %[1]s, ordered: false, local: {sql: "%[2]s"}}
+  external: {topic: %[1]s, ordered: false, local: {external: {expires_after: 1h}}}
 topics: {%[1]s: {ordered: true}}
 `, e.Topic, countSQL))
 	return &repairFixture{cuttableBroker: cuttableBroker{e, stack}}

@@ -65,15 +65,18 @@ func TestFurtherMessages(t *testing.T) {
 	e.Config = e.WriteConfig(fmt.Sprintf(`kinds:
   split:
     topic: %[1]s
+    ordered: false
     local: {sql: "select 42 as total"}
     messages:
       - {topic: %[1]s, each: /payload/items, shard_key: /item/from, body: /item, tag: item}
   summed:
     topic: %[1]s
+    ordered: false
     local: {sql: "select 42 as total"}
     messages: [{topic: %[1]s, shard_key: /result/total, body: /result, tag: sum}]
   mixed:
     topic: %[1]s
+    ordered: false
     local: {sql: "select 42 as total"}
     messages: [{topic: %[1]s, shard_key: /payload/customer, body: /result}]
 topics: {%[1]s: {ordered: true}}

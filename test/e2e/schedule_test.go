@@ -27,6 +27,7 @@ kinds:
     messages: [{topic: %[1]s, deliver_at: /payload/at, id: [remind-, /payload/order], tag: reminder}]
   twice:
     topic: %[1]s
+    ordered: false
     local: {sql: select 1}
     messages: [{topic: %[1]s, each: /payload, delay: 1h, id: [item-, /item]}]
 `

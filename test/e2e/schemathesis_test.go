@@ -34,7 +34,7 @@ topics:
   orders: {selector: {type: hash}}
   %[1]s: {}
 kinds:
-  order.create: {path: /v1/orders, topic: %[1]s, tag: created, local: {handler: orders}}
+  order.create: {path: /v1/orders, topic: %[1]s, tag: created, fixed_tag: false, local: {handler: orders}}
 `, e.Topic))
 
 	file := filepath.Join(t.TempDir(), "keys.yaml")

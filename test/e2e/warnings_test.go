@@ -9,14 +9,19 @@ import (
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-// A kind that does not say whether it is ordered like its topic gets a warning
-// wherever the file is read, and still works.
-func TestKindOnOrderedTopicWarns(t *testing.T) {
+// A lane that gets no messages causes a warning wherever the file is read, and
+// the service still works.
+func TestUnusedLaneWarns(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
-	e.Config = e.WriteConfig(fmt.Sprintf(
-		"kinds: {a: {topic: %[1]s, local: {sql: SELECT 1}}}\ntopics: {%[1]s: {ordered: true}}", e.Topic))
-	const want = "1:9: kinds.a: is not ordered, although its topic"
+	e.Config = e.WriteConfig(fmt.Sprintf(`
+kinds:
+  a:
+    topic: %s
+    selector: {type: lanes, by: shard_key, lanes: {idle: {queues: [0], match: []}, default: {queues: [1]}}}
+    local: {sql: SELECT 1}
+`, e.Topic))
+	const want = "kinds.a.selector.lanes.idle: nothing goes to this lane"
 
 	if out, err := servicetest.Command(t, nil, "check-config", e.Config); err != nil || !strings.Contains(out, want) {
 		t.Errorf("check-config: got %s (%v), want success and %q", out, err, want)

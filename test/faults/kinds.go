@@ -166,7 +166,7 @@ func kindsYAML(list []kind) string {
 
 	for i, k := range list {
 		batch := i%2 == 0 // faults hit local transactions in batches and outside of them
-		fmt.Fprintf(&b, "  %s:\n    topic: %s\n    ordered: %t\n    batch: %t\n    %s\n",
+		fmt.Fprintf(&b, "  %s:\n    topic: %s\n    ordered: %t\n    fixed_tag: false\n    batch: %t\n    %s\n",
 			k.name, k.topic, k.ordered, batch, k.extraConfig)
 
 		if k.table == "" {
