@@ -1915,8 +1915,8 @@ components:
     ExpiresAfter:
       type: [string, 'null']
       description: |
-        Of external kinds only, in place of the kind's `expires_after`: when this transaction is rolled back unless it is decided before. A
-        time with its unit, from 1s to 720h.
+        Of external kinds only, in place of the kind's `expires_after`: when this transaction expires; see `expires_at`. A time with its unit,
+        from 1s to 720h.
       pattern: ^([0-9]{1,7}(\.[0-9]{1,3})?(ms|s|m|h)){1,4}$
       example: 45m
     CheckAfter:
@@ -2234,7 +2234,9 @@ components:
         expires_at:
           type: [string, 'null']
           format: date-time
-          description: When a prepared transaction is rolled back unless it is decided before.
+          description: |
+            When a prepared transaction expires; `null` if it has no expiry. Without a `check_url`, it is rolled back then. With one, it is rolled back
+            when its participant answers `unknown` after this time, and it stays prepared while the participant is silent.
         messages:
           type: array
           description: |

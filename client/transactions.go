@@ -33,9 +33,9 @@ type TransactionRequest struct {
 	Keys        []string          `json:"keys,omitempty"`
 	Properties  map[string]string `json:"properties,omitempty"`
 	// ExpiresAfter and CheckAfter are for external kinds, and replace the
-	// kind's settings: when the transaction is rolled back if nobody has
-	// decided, and when the service first asks the participant. Both are whole
-	// milliseconds; 0 keeps the kind's setting.
+	// kind's settings: when the transaction expires, and when the service first
+	// asks the participant. Both are whole milliseconds; 0 keeps the kind's
+	// setting.
 	ExpiresAfter time.Duration `json:"expires_after,omitempty"`
 	CheckAfter   time.Duration `json:"check_after,omitempty"`
 
@@ -95,7 +95,7 @@ type Transaction struct {
 	DecidedAt   time.Time         `json:"decided_at"`
 	DeliverAt   time.Time         `json:"deliver_at,omitzero"` // zero unless the message was scheduled
 	DeliveredAt time.Time         `json:"delivered_at"`
-	ExpiresAt   time.Time         `json:"expires_at"` // a prepared transaction is rolled back then
+	ExpiresAt   time.Time         `json:"expires_at"` // zero unless it is prepared, and has an expiry
 	// All messages, the transaction's own first; nil if it has only one.
 	Messages []TransactionMessage `json:"messages"`
 	Replayed bool                 `json:"replayed"` // the answer repeats an earlier one

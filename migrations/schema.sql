@@ -160,12 +160,13 @@ CREATE TABLE txsvc.prepared (
     id text COLLATE "C" NOT NULL,
     kind text COLLATE "C" NOT NULL,
     prepared_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
-    expires_at timestamp with time zone NOT NULL,
+    expires_at timestamp with time zone,
     due_at timestamp with time zone NOT NULL,
     asked_at timestamp with time zone,
     asked integer NOT NULL DEFAULT 0,
     answer text,
     holds bigint,
+    expiry_rule text NOT NULL DEFAULT 'if_unknown'::text,
     CONSTRAINT prepared_pkey PRIMARY KEY (id)
 );
 ALTER TABLE txsvc.prepared SET (
@@ -1860,6 +1861,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143}'::bigint[]), true;
 
 RESET check_function_bodies;

@@ -443,8 +443,21 @@ tests:
         exp_alerts:
           - exp_labels: {job: txsvc, kind: invoice.issue, severity: page}
             exp_annotations:
-              summary: 'Transactions of invoice.issue are about to be rolled back undecided'
+              summary: 'Transactions of invoice.issue reach their expiry undecided'
               runbook_url: docs/alerts.md#txsvcdecisionsmissing
+  - name: TxsvcDecisionsOverdue
+    interval: 1m
+    input_series:
+      - {series: 'txsvc_prepared_overdue{kind="invoice.issue",instance="a:8080",job="txsvc"}', values: '0 0 0 0 0 1x60'}
+    alert_rule_test:
+      - {alertname: TxsvcDecisionsOverdue, eval_time: 15m}
+      - alertname: TxsvcDecisionsOverdue
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: txsvc, kind: invoice.issue, severity: ticket}
+            exp_annotations:
+              summary: 'Transactions of invoice.issue stay prepared until their participant or an operator decides'
+              runbook_url: docs/alerts.md#txsvcdecisionsoverdue
   - name: TxsvcParticipantSilent
     interval: 1m
     input_series:

@@ -124,7 +124,9 @@ func (p *participant) check(w http.ResponseWriter, r *http.Request) {
 	state, err := p.barrier.Check(ctx, question.ID, question.PreparedAt)
 	if err != nil {
 		log.Printf("%s: check: %v", question.ID, err)
-		state = unknown
+		// Not "unknown": after the expiry, that answer would drop the message of a commit.
+		http.Error(w, "the outcome cannot be read", http.StatusServiceUnavailable)
+		return
 	}
 
 	answer(w, http.StatusOK, state)

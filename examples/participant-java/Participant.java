@@ -128,7 +128,7 @@ public final class Participant {
             answer(exchange, 200, decide(db, id, Instant.parse(question.getString("prepared_at"))));
         } catch (SQLException e) {
             System.err.println(id + ": check: " + e.getMessage());
-            answer(exchange, 200, UNKNOWN);
+            answer(exchange, 503, UNKNOWN); // not 200: after the expiry, that answer would drop the message of a commit
         }
     }
 

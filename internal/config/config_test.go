@@ -221,6 +221,10 @@ func TestParseExternal(t *testing.T) {
     local:
       external: {check_url: 'https://x/y', secret: {file: keys/x}, expires_after: 1h, check_after: 2s, check_every: 3s, hold_key: true}
     ordered: true
+  asked:
+    topic: other
+    local:
+      external: {check_url: 'https://x/y', secret: {file: keys/x}}
 `)
 	if err != nil {
 		t.Fatal(err)
@@ -242,13 +246,15 @@ func TestParseExternal(t *testing.T) {
 
 	want := external{
 		External: txn.External{
-			ExpiresAfter:  12 * time.Hour,
 			CheckAfter:    30 * time.Second,
 			CheckInterval: 30 * time.Second,
 		},
 	}
 	if diff := cmp.Diff(want, read("a.b")); diff != "" {
 		t.Errorf("nothing given (-want +got):\n%s", diff)
+	}
+	if got := read("asked").External.ExpiresAfter; got != 12*time.Hour {
+		t.Errorf("with a check_url: got the expiry %s, want 12h", got)
 	}
 
 	want = external{

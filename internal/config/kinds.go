@@ -19,7 +19,7 @@ const (
 
 // Defaults for external kinds.
 const (
-	defaultExpiresAfter  = 12 * time.Hour
+	defaultExpiresAfter  = 12 * time.Hour // only with a check_url
 	defaultCheckInterval = 30 * time.Second
 )
 

@@ -92,7 +92,6 @@ func (r *localReader) external(f field, kind *Kind) *External {
 	}
 
 	kind.External = txn.External{
-		ExpiresAfter:  defaultExpiresAfter,
 		CheckAfter:    defaultCheckInterval,
 		CheckInterval: defaultCheckInterval,
 	}
@@ -124,6 +123,9 @@ func (r *localReader) external(f field, kind *Kind) *External {
 	})
 
 	kind.External.Checked = seen["check_url"]
+	if seen["check_url"] && !seen["expires_after"] {
+		kind.External.ExpiresAfter = defaultExpiresAfter
+	}
 
 	if seen["check_url"] && !seen["secret"] {
 		r.addProblem(f, "secret is required with check_url: questions are signed")

@@ -36,6 +36,10 @@ type CheckAnswer struct {
 	Payload json.RawMessage
 }
 
+// SaysUnknown reports whether the participant itself has answered "unknown".
+// State is also StateUnknown after silence, and after an invalid answer.
+func (a CheckAnswer) SaysUnknown() bool { return a.Result == string(StateUnknown) }
+
 // MaxDecisions is how many transactions one request may decide.
 const MaxDecisions = 1000
 

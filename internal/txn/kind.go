@@ -37,7 +37,7 @@ const (
 // External has the settings of an external kind, whose local transaction
 // belongs to another service, the participant.
 type External struct {
-	ExpiresAfter  time.Duration // an undecided transaction is rolled back after this time
+	ExpiresAfter  time.Duration // the time until a transaction expires; 0: it has no expiry
 	Checked       bool          // the participant has a check_url for questions
 	CheckAfter    time.Duration // time until the first question
 	CheckInterval time.Duration // time until the next question; it grows with each one
@@ -45,6 +45,41 @@ type External struct {
 	// time. So messages become visible in the order in which participants
 	// commit, not only in the order of their decisions.
 	HoldsKey bool
+}
+
+// ExpiryRule says whether a prepared transaction is rolled back once it has
+// expired. It is stored with the transaction, because the kind can change.
+type ExpiryRule string
+
+// The rules of expiry.
+const (
+	// ExpiresAlways is for a participant that cannot be asked. Its kind or its
+	// request has chosen the expiry.
+	ExpiresAlways ExpiryRule = "always"
+	// ExpiresIfUnknown needs the participant's answer "unknown". A silent
+	// participant may have committed.
+	ExpiresIfUnknown ExpiryRule = "if_unknown"
+	// ExpiresNever is for a transaction that its participant has committed with
+	// a payload that cannot be sent.
+	ExpiresNever ExpiryRule = "never"
+)
+
+// ExpiryRule returns the rule for a new transaction.
+func (e External) ExpiryRule() ExpiryRule {
+	if e.Checked {
+		return ExpiresIfUnknown
+	}
+	return ExpiresAlways
+}
+
+// FirstDue returns the time after which the service first looks at a new
+// transaction, unless the transaction expires earlier. It also looks at those
+// with neither a check_url nor an expiry, because their kind can get a check_url.
+func (e External) FirstDue() time.Duration {
+	if e.Checked {
+		return e.CheckAfter
+	}
+	return cmp.Or(e.ExpiresAfter, MaxCheckAfter)
 }
 
 // Options say how a kind behaves. Package config sets them, and GET /v1/kinds

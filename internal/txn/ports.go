@@ -84,13 +84,19 @@ type Prepared struct {
 	PreparedAt time.Time
 	Asked      int  // questions to its participant so far, this one included
 	Expired    bool // its expiry has passed
+	ExpiryRule ExpiryRule
 }
+
+// OverdueAfter is the age at which a prepared transaction without an expiry
+// counts as overdue.
+const OverdueAfter = time.Hour
 
 // PreparedCount says how many transactions of a kind wait for a decision.
 type PreparedCount struct {
 	Kind     string
 	Count    int64
-	Expiring int64         // of these, the ones that expire soon
+	Expiring int64         // of these, the ones that expire soon, or have expired
+	Overdue  int64         // the ones that probably need an operator
 	Oldest   time.Duration // age of the oldest one
 }
 

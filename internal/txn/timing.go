@@ -82,7 +82,7 @@ type Timing struct {
 	AskLease       time.Duration // how long a process has a row for itself while it asks the participant
 	MinAskInterval time.Duration // shortest time between two questions, even if brokers ask more often
 	// How long after their expiry a process also rolls back transactions of
-	// kinds that it does not have.
+	// kinds that it does not have, if their rule is ExpiresAlways.
 	UnknownKindGrace time.Duration
 
 	// The accepted lists of queues.

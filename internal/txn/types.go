@@ -202,7 +202,7 @@ type Transaction struct {
 	DecidedAt    time.Time // zero until decided
 	DeliverAt    time.Time // zero unless the message was scheduled
 	DeliveredAt  time.Time // zero until delivered
-	ExpiresAt    time.Time // zero unless prepared
+	ExpiresAt    time.Time // zero unless prepared with an expiry
 	Ordered      bool      // its message waits for earlier ones
 	// Why the message is not visible, or what the participant answered last;
 	// empty: no reason is known yet.

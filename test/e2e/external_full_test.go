@@ -177,7 +177,7 @@ func TestExternalIsAsked(t *testing.T) {
 }
 
 // TestFinalWhenExternalExpires: a transaction without a decision is rolled back
-// for good at its expiry.
+// for good at its expiry, if its participant answers "unknown" or cannot be asked.
 func TestFinalWhenExternalExpires(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)

@@ -135,9 +135,8 @@ func (j *judge) checkDecision(id string, d txn.Decision, a txn.DecisionAnswer) {
 }
 
 // checkParticipants checks that no row is still prepared, and that the rows
-// follow the participants' decisions. The second check needs hasLongExpiry to
-// be true: only with longExpiry is the service sure to learn a decision in
-// time.
+// follow the participants' decisions. Without hasLongExpiry, a participant can
+// be too late: it answers "unknown" after the expiry, and then still commits.
 func (j *judge) checkParticipants(rows []database.Row, parties *parties, hasLongExpiry bool) {
 	parties.mu.Lock()
 	defer parties.mu.Unlock()
@@ -150,7 +149,8 @@ func (j *judge) checkParticipants(rows []database.Row, parties *parties, hasLong
 		}
 
 		truth, checkDecision := parties.decisions[r.ID]
-		mayDiffer := !hasLongExpiry || parties.disputed[r.ID] || r.Kind == "external unasked"
+		wasLate := !hasLongExpiry && parties.unknown[r.ID]
+		mayDiffer := wasLate || parties.disputed[r.ID] || r.Kind == "external unasked"
 		if !checkDecision || mayDiffer {
 			continue
 		}

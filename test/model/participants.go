@@ -58,6 +58,7 @@ type parties struct {
 	decisions map[string]txn.Decision // their decisions, by id
 	started   map[string]bool         // ids for which a participant has been started
 	disputed  map[string]bool         // ids for which a second client sends a competing decision
+	unknown   map[string]bool         // ids about which the participant has answered "unknown" after the expiry
 }
 
 func newParties() *parties {
@@ -65,6 +66,7 @@ func newParties() *parties {
 		decisions: make(map[string]txn.Decision),
 		started:   make(map[string]bool),
 		disputed:  make(map[string]bool),
+		unknown:   make(map[string]bool),
 	}
 }
 
@@ -190,7 +192,10 @@ func (a asker) Ask(ctx context.Context, p txn.Prepared) (txn.CheckAnswer, bool) 
 	}
 
 	a.m.parties.mu.Lock()
-	decisions := a.m.parties.decisions[p.ID]
+	decisions, isDecided := a.m.parties.decisions[p.ID]
+	if !isDecided && p.Expired {
+		a.m.parties.unknown[p.ID] = true
+	}
 	a.m.parties.mu.Unlock()
 
 	if !world.Sleep(ctx, roll.Within(20*time.Millisecond)) || !a.life.Pass("asked"+p.ID) {
@@ -203,6 +208,6 @@ func (a asker) Ask(ctx context.Context, p txn.Prepared) (txn.CheckAnswer, bool) 
 	case txn.DecisionRollback:
 		return txn.CheckAnswer{State: txn.StateRolledBack}, true
 	default:
-		return silence, true
+		return txn.CheckAnswer{State: txn.StateUnknown, Result: string(txn.StateUnknown)}, true
 	}
 }

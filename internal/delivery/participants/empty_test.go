@@ -51,7 +51,7 @@ func checkFirstRow(t *testing.T, otherKinds int) {
 
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		kinds := []*txn.Kind{{Name: "a", Local: txn.LocalExternal}}
+		kinds := []*txn.Kind{{Name: "a", Local: txn.LocalExternal, External: txn.External{ExpiresAfter: txn.MinExpiresAfter}}}
 		for i := range otherKinds {
 			kinds = append(kinds, &txn.Kind{Name: fmt.Sprint("other-", i), Local: txn.LocalExternal})
 		}

@@ -15,7 +15,11 @@ var (
 		"External transactions that wait for the other service's decision. Absent while the database cannot be read.",
 		[]string{"kind"}, nil)
 	descExpiring = prometheus.NewDesc("txsvc_prepared_expiring",
-		"Prepared transactions that expire within a fifth of their allowed time, and within 10 minutes.",
+		"Prepared transactions that expire within a fifth of their allowed time and within 10 minutes, or have expired.",
+		[]string{"kind"}, nil)
+	descOverdue = prometheus.NewDesc("txsvc_prepared_overdue",
+		"Prepared transactions that have expired, were committed with an invalid payload, "+
+			"or have no expiry and are older than an hour.",
 		[]string{"kind"}, nil)
 	descOldest = prometheus.NewDesc("txsvc_prepared_oldest_seconds",
 		"Age of the oldest prepared transaction. Absent while the database cannot be read.", []string{"kind"}, nil)
@@ -39,7 +43,7 @@ func newGauges(reg prometheus.Registerer, kinds []*txn.Kind) *gauges {
 
 // Describe implements prometheus.Collector.
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{descPrepared, descExpiring, descOldest} {
+	for _, desc := range []*prometheus.Desc{descPrepared, descExpiring, descOverdue, descOldest} {
 		ch <- desc
 	}
 }
@@ -53,6 +57,7 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 		for desc, value := range map[*prometheus.Desc]float64{
 			descPrepared: float64(c.Count),
 			descExpiring: float64(c.Expiring),
+			descOverdue:  float64(c.Overdue),
 			descOldest:   c.Oldest.Seconds(),
 		} {
 			ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, kind)

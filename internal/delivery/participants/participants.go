@@ -1,7 +1,7 @@
 // Package participants finds out the outcome of prepared transactions. It asks
-// their participants from time to time, and rolls back transactions that have
-// expired. This package only decides when to ask: an Asker sends the question,
-// and a Decider carries out the decision.
+// their participants from time to time, and rolls back expired transactions as
+// far as txn.ExpiryRule allows. This package only decides when to ask: an Asker
+// sends the question, and a Decider carries out the decision.
 //
 // Each kind has its own loop and its own limit on concurrent questions, so that
 // a slow participant only delays its own kinds. All replicas share the work: a
@@ -45,15 +45,19 @@ type Rows interface {
 	// time Timing.AskLease.
 	ClaimPrepared(ctx context.Context, kind string, limit int) ([]txn.Prepared, error)
 	// ClaimOthers claims transactions whose kind is not in kinds, once they
-	// have been expired for Timing.UnknownKindGrace.
+	// have been expired for Timing.UnknownKindGrace. It claims only those with
+	// the rule txn.ExpiresAlways.
 	ClaimOthers(ctx context.Context, kinds []string, limit int) ([]txn.Prepared, error)
 	// PostponePrepared makes the transaction due again after pause, or at its
-	// expiry if that is earlier, and stores the participant's answer. asked
-	// says whether a question was sent.
-	PostponePrepared(ctx context.Context, id string, pause time.Duration, answer string, asked bool) error
+	// expiry if that is earlier and the last claim came before it. It stores the
+	// participant's answer, and after "committed" the rule txn.ExpiresNever.
+	// asked says whether a question was sent.
+	PostponePrepared(ctx context.Context, id string, pause time.Duration, answer txn.CheckAnswer, asked bool) error
 	// CountPrepared counts the prepared transactions of each kind that has any.
 	// A transaction counts as expiring when the time until its expiry is at
-	// most a fifth of its lifetime, and at most the duration soon.
+	// most a fifth of its lifetime, and at most the duration soon. It counts as
+	// overdue when it has expired, has the rule txn.ExpiresNever, or has no
+	// expiry and is older than txn.OverdueAfter.
 	CountPrepared(ctx context.Context, soon time.Duration) ([]txn.PreparedCount, error)
 }
 
@@ -233,12 +237,31 @@ func (p *Participants) ask(ctx context.Context, kind *txn.Kind, t txn.Prepared) 
 	case answer.State == txn.StateRolledBack:
 		// A rollback can never be invalid.
 		_ = p.decide(ctx, txn.ByCheck, t, txn.DecisionRequest{Decision: txn.DecisionRollback})
-	case t.Expired:
+	case endsByExpiry(kind, t, answer):
 		p.expire(ctx, t)
 	default:
-		if err := p.rows.PostponePrepared(ctx, t.ID, p.pauseAfter(kind, t, answer), answer.Why, asked); err != nil {
-			p.warn(ctx, err) // the transaction is due again when its claim ends
-		}
+		p.postpone(ctx, kind, t, answer, asked)
+	}
+}
+
+// endsByExpiry reports whether to roll back a transaction about which the
+// answer has no decision.
+func endsByExpiry(kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) bool {
+	switch {
+	case !t.Expired || t.ExpiryRule == txn.ExpiresNever:
+		return false
+	case kind.External.Checked:
+		return answer.SaysUnknown()
+	default:
+		// The transaction may be from a time when its kind had a check_url. Its
+		// expiry may then be a default, which nobody has chosen.
+		return t.ExpiryRule == txn.ExpiresAlways || kind.External.ExpiresAfter > 0
+	}
+}
+
+func (p *Participants) postpone(ctx context.Context, kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer, asked bool) {
+	if err := p.rows.PostponePrepared(ctx, t.ID, p.pauseAfter(kind, t, answer), answer, asked); err != nil {
+		p.warn(ctx, err) // the transaction is due again when its claim ends
 	}
 }
 
@@ -249,11 +272,11 @@ func (p *Participants) ask(ctx context.Context, kind *txn.Kind, t txn.Prepared) 
 // always asked about together.
 func (p *Participants) pauseAfter(kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) time.Duration {
 	if !kind.External.Checked {
-		return kind.External.ExpiresAfter // nobody to ask; PostponePrepared shortens this pause to the expiry
+		return kind.External.FirstDue() // nobody to ask
 	}
 
 	span := kind.External.CheckInterval
-	if answer.Result != string(txn.StateUnknown) {
+	if !answer.SaysUnknown() {
 		span *= time.Duration(min(max(t.Asked, 1), maxPauseFactor))
 	}
 
@@ -268,9 +291,8 @@ func (p *Participants) expire(ctx context.Context, t txn.Prepared) {
 }
 
 // commit commits a transaction that its participant has committed. If the
-// payload in the answer cannot be sent, the participant is asked again later,
-// and may have fixed it by then. When the transaction expires, the prepared
-// payload is sent instead.
+// payload in the answer cannot be sent, the transaction stays prepared until
+// the participant or an operator sends a valid one.
 func (p *Participants) commit(ctx context.Context, kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) {
 	invalid := p.decide(ctx, txn.ByCheck, t, txn.DecisionRequest{Decision: txn.DecisionCommit, Payload: answer.Payload})
 	if invalid == nil {
@@ -279,16 +301,8 @@ func (p *Participants) commit(ctx context.Context, kind *txn.Kind, t txn.Prepare
 	p.log.WarnContext(ctx, "a participant has committed with a payload that cannot be sent",
 		"id", t.ID, "kind", t.Kind, "error", invalid)
 
-	if t.Expired {
-		_ = p.decide(ctx, txn.ByCheck, t, txn.DecisionRequest{Decision: txn.DecisionCommit})
-		return
-	}
-
-	answer.Result = "malformed"
 	answer.Why = "the participant has committed with a payload that is not valid: " + invalid.Detail
-	if err := p.rows.PostponePrepared(ctx, t.ID, p.pauseAfter(kind, t, answer), answer.Why, true); err != nil {
-		p.warn(ctx, err)
-	}
+	p.postpone(ctx, kind, t, answer, true)
 }
 
 // decide carries out a decision. It returns an error only if the decision

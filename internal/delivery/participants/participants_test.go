@@ -72,7 +72,11 @@ func (w *world) run(d time.Duration) []string {
 			},
 		}
 	}
-	kinds := []*txn.Kind{kind("a", true), kind("b", true), kind("unasked", false), {Name: "sql", Local: txn.LocalSQL}}
+	kinds := []*txn.Kind{
+		kind("a", true), kind("b", true), kind("unasked", false),
+		{Name: "endless", Local: txn.LocalExternal},
+		{Name: "sql", Local: txn.LocalSQL},
+	}
 	p := New(w, w, w, kinds, w.timing, new(budget.Time), prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 
 	ctx, cancel := context.WithTimeout(w.t.Context(), d)
@@ -125,11 +129,14 @@ func (w *world) ClaimPrepared(_ context.Context, kind string, limit int) ([]txn.
 
 func (w *world) ClaimOthers(_ context.Context, kinds []string, limit int) ([]txn.Prepared, error) {
 	return w.claim(limit, func(r *row) bool {
-		return !slices.Contains(kinds, r.Kind) && r.expires.Before(time.Now().Add(-w.timing.UnknownKindGrace))
+		return !slices.Contains(kinds, r.Kind) && r.ExpiryRule == txn.ExpiresAlways &&
+			r.expires.Before(time.Now().Add(-w.timing.UnknownKindGrace))
 	})
 }
 
-func (w *world) PostponePrepared(_ context.Context, id string, pause time.Duration, answer string, asked bool) error {
+func (w *world) PostponePrepared(
+	_ context.Context, id string, pause time.Duration, answer txn.CheckAnswer, asked bool,
+) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -142,11 +149,14 @@ func (w *world) PostponePrepared(_ context.Context, id string, pause time.Durati
 		r.Asked--
 	}
 	r.due = time.Now().Add(pause)
-	if r.due.After(r.expires) {
+	if r.due.After(r.expires) && !r.Expired {
 		r.due = r.expires
 	}
+	if answer.State == txn.StateCommitted {
+		r.ExpiryRule = txn.ExpiresNever
+	}
 
-	w.record("%s waits: %s", id, answer)
+	w.record("%s waits: %s", id, answer.Why)
 	return nil
 }
 
@@ -247,9 +257,14 @@ func TestDecidedByTheAnswer(t *testing.T) {
 	})
 }
 
+// decisions returns the lines of a log that are about decisions.
+func decisions(log []string) []string {
+	return slices.DeleteFunc(log, func(line string) bool { return strings.Contains(line, " waits: ") })
+}
+
 // TestLatePayload: the payload in an answer becomes the message. If it is
-// invalid, the participant is asked again. At the expiry, the commit counts,
-// with the payload that was prepared.
+// invalid, the transaction waits for a valid one, also beyond its expiry, and
+// also if the participant has forgotten the transaction meanwhile.
 func TestLatePayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -259,30 +274,57 @@ func TestLatePayload(t *testing.T) {
 		w.answers["bad"] = txn.StateCommitted
 		w.invalid = map[string]bool{"good": false, "bad": true}
 
-		log := w.run(time.Minute)
-
+		log := w.run(time.Hour)
 		const waits = "0s bad waits: the participant has committed with a payload that is not valid: /payload: is wrong"
-		goodSent := slices.Contains(log, `0s commit good by check with "late"`)
-		if !goodSent || log[len(log)-1] != "40s commit bad by check" || !slices.Contains(log, waits) {
-			t.Errorf("got %q", log)
+		if !slices.Contains(log, waits) {
+			t.Errorf("got %q, want %q in it", log, waits)
 		}
+		wantLog(t, decisions(log), `0s commit good by check with "late"`)
+
+		w.answers["bad"] = txn.StateUnknown
+		wantLog(t, decisions(w.run(time.Hour)), []string{}...)
+
+		w.answers["bad"] = txn.StateCommitted
+		w.invalid["bad"] = false
+		w.rows["bad"].due = time.Now()
+		wantLog(t, w.run(time.Minute), `7200s commit bad by check with "late"`)
 	})
 }
 
-// TestExpiry: at the expiry, the participant is asked a last time, and then the
-// transaction is rolled back. Transactions without a participant to ask are
-// rolled back at their expiry, and those of unknown kinds later.
+// TestExpiry: after the expiry, the answer "unknown" rolls a transaction back,
+// and silence does not. Without a participant to ask, only an expiry that the
+// kind or the request has chosen rolls back.
 func TestExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.add("silent", "a", 5*time.Second, 5*time.Second)
-		w.add("at last", "a", 5*time.Second, 5*time.Second)
-		w.answers["at last"] = txn.StateCommitted
-		w.add("unasked", "unasked", 7*time.Second, 7*time.Second)
-		w.add("unknown", "gone", 8*time.Second, 8*time.Second)
+		add := func(id, kind string, rule txn.ExpiryRule) {
+			w.add(id, kind, 5*time.Second, 5*time.Second)
+			w.rows[id].ExpiryRule = rule
+		}
 
-		wantLog(t, w.run(11*time.Minute), "5s rollback silent by expiry",
-			"5s commit at last by check", "7s rollback unasked by expiry", "610s rollback unknown by expiry")
+		add("silent", "a", txn.ExpiresIfUnknown)
+		add("unknown", "a", txn.ExpiresIfUnknown)
+		add("at last", "a", txn.ExpiresIfUnknown)
+		add("silent at a new URL", "a", txn.ExpiresAlways)
+		add("chosen by the request", "endless", txn.ExpiresAlways)
+		add("chosen by the kind", "unasked", txn.ExpiresIfUnknown)
+		add("not chosen", "endless", txn.ExpiresIfUnknown)
+		add("kind removed", "gone", txn.ExpiresAlways)
+		w.answers["unknown"] = txn.StateUnknown
+		w.answers["at last"] = txn.StateCommitted
+
+		wantLog(t, decisions(w.run(2*time.Hour)),
+			"5s rollback unknown by expiry",
+			"5s commit at last by check",
+			"5s rollback chosen by the request by expiry",
+			"5s rollback chosen by the kind by expiry",
+			"610s rollback kind removed by expiry")
+
+		w.answers["silent"] = txn.StateCommitted
+		got := decisions(w.run(10 * time.Minute))
+		if len(got) != 1 || !strings.HasSuffix(got[0], "commit silent by check") {
+			t.Errorf("got %q, want the commit of the participant that is back", got)
+		}
 	})
 }
 
@@ -332,7 +374,7 @@ func TestSlowParticipants(t *testing.T) {
 }
 
 // TestClosedHost: a question that was not sent does not count, so it does not
-// lengthen the next pause. The transaction still expires.
+// lengthen the next pause. Nor does it end an expired transaction.
 func TestClosedHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -340,8 +382,8 @@ func TestClosedHost(t *testing.T) {
 		w.add("tx", "a", 0, 3*time.Minute)
 
 		log := w.run(4 * time.Minute)
-		if len(log) < 4 || log[len(log)-1] != "180s rollback tx by expiry" {
-			t.Errorf("got %q, want it looked at every half minute, and rolled back at its time", log)
+		if len(log) < 6 || w.rows["tx"] == nil {
+			t.Errorf("got %q, want it looked at every half minute, and still prepared", log)
 		}
 	})
 }

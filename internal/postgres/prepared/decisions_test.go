@@ -331,7 +331,8 @@ func TestAsking(t *testing.T) {
 	elapse(timing.AskLease)
 	want("when the other process has died", claim(), "tx 2 false")
 
-	if err := s.Store.PostponePrepared(t.Context(), "tx", time.Hour, "does not know", true); err != nil {
+	answer := txn.CheckAnswer{State: txn.StateUnknown, Why: "does not know"}
+	if err := s.Store.PostponePrepared(t.Context(), "tx", time.Hour, answer, true); err != nil {
 		t.Fatal(err)
 	}
 	if row := s.Find("tx"); row.PendingReason != "does not know" {
@@ -362,7 +363,7 @@ func TestAsking(t *testing.T) {
 	}
 	slices.SortFunc(counts, func(a, b txn.PreparedCount) int { return strings.Compare(a.Kind, b.Kind) })
 	if diff := cmp.Diff(counts, []txn.PreparedCount{
-		{Kind: "another", Count: 1}, {Kind: "external", Count: 2, Expiring: 2},
+		{Kind: "another", Count: 1}, {Kind: "external", Count: 2, Expiring: 2, Overdue: 2},
 	}); diff != "" || err != nil {
 		t.Errorf("counted, %v (-got +want):\n%s", err, diff)
 	}
@@ -376,8 +377,8 @@ func TestAsking(t *testing.T) {
 	s.Exec(`UPDATE txsvc.prepared
 		SET expires_at = clock_timestamp() - interval '11 minutes', due_at = clock_timestamp()`)
 	others, err = s.Store.ClaimOthers(t.Context(), []string{"other"}, 10)
-	if err != nil || len(others) != 2 {
-		t.Errorf("got %v, %v, want both, because their kind is not known", others, err)
+	if err != nil || len(others) != 1 || others[0].ID != "unasked" {
+		t.Errorf("got %v, %v, want only the one that needs no answer", others, err)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/postgres/stmt"
@@ -22,11 +23,14 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	}
 
 	external := a.External()
-	args["expires_after"] = external.ExpiresAfter
-	args["due_after"] = external.ExpiresAfter
-	if external.Checked {
-		args["due_after"] = external.CheckAfter
+	args["due_after"] = external.FirstDue()
+	args["expiry_rule"] = string(external.ExpiryRule())
+
+	var expiresAfter *time.Duration
+	if external.ExpiresAfter > 0 {
+		expiresAfter = &external.ExpiresAfter
 	}
+	args["expires_after"] = expiresAfter
 
 	var holds *int64
 	if external.HoldsKey {
@@ -34,9 +38,9 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	}
 	args["holds"] = holds
 
-	t := rows.Of(a, txn.StatePrepared, time.Time{})
+	var expiresAt pgtype.Timestamptz
 	for deadline := time.Now().Add(s.db.Timing().ShardKeyTimeout); ; {
-		err = s.db.WriteBatch(ctx, prepareBatch(a, args, &t.ExpiresAt))
+		err = s.db.WriteBatch(ctx, prepareBatch(a, args, &expiresAt))
 		if !isKeyHeld(err) || !s.awaitKey(ctx, *holds, deadline) {
 			break
 		}
@@ -50,8 +54,9 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 				"and holds the key until it is decided; nothing was changed",
 		}}
 	case err == nil:
+		t := rows.Of(a, txn.StatePrepared, time.Time{})
 		t.DecidedAt = time.Time{}
-		t.ExpiresAt = t.ExpiresAt.UTC()
+		t.ExpiresAt = expiresAt.Time.UTC()
 		return txn.Outcome{Kind: txn.OutcomePrepared, Transaction: t}
 	case errors.Is(err, pgx.ErrNoRows), rows.IsTaken(err):
 		return s.takenOutcome(ctx, a)
@@ -63,7 +68,7 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 }
 
 // prepareBatch returns the round trip that runs prepare with the arguments.
-func prepareBatch(a *txn.Attempt, args stmt.Args, expiresAt *time.Time) *pgx.Batch {
+func prepareBatch(a *txn.Attempt, args stmt.Args, expiresAt *pgtype.Timestamptz) *pgx.Batch {
 	batch := &pgx.Batch{}
 	if a.MayRepeat {
 		batch.Queue(rows.RequireNewID, rows.IDArgs(a.Request.ID)...)

@@ -1,6 +1,7 @@
 -- name: prepare
 -- Writes the row of an attempt and its entry in txsvc.prepared, and returns the
--- expiry. It returns no row if the id is taken.
+-- expiry. It returns no row if the id is taken. @expires_after is NULL for a
+-- transaction without an expiry.
 WITH written AS (
     INSERT INTO txsvc.transactions AS t (
         id, kind, path, state, delivery, tenant, fingerprint,
@@ -30,7 +31,8 @@ WITH written AS (
 )
 -- @holds stands for the shard key of a kind with hold_key, and is NULL for other
 -- kinds. A unique index lets only one transaction hold a key.
-INSERT INTO txsvc.prepared (id, kind, expires_at, due_at, holds)
-SELECT id, kind, expires_at, least(clock_timestamp() + @due_after::interval, expires_at), @holds::bigint
+INSERT INTO txsvc.prepared (id, kind, expires_at, expiry_rule, due_at, holds)
+SELECT id, kind, expires_at, @expiry_rule::text,
+    least(clock_timestamp() + @due_after::interval, expires_at), @holds::bigint
 FROM written
 RETURNING expires_at;

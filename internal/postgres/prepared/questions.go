@@ -20,7 +20,7 @@ func (s *Decisions) ClaimPrepared(ctx context.Context, kind string, limit int) (
 }
 
 // ClaimOthers claims prepared transactions whose kind is not in kinds, and that
-// expired at least Timing.UnknownKindGrace ago; see participants.Rows.
+// can be rolled back without an answer; see participants.Rows.
 func (s *Decisions) ClaimOthers(ctx context.Context, kinds []string, limit int) ([]txn.Prepared, error) {
 	return s.claim(ctx, claimOthers, stmt.Args{
 		"kinds": kinds, "grace": s.db.Timing().UnknownKindGrace, "limit": limit, "lease": s.db.Timing().AskLease,
@@ -30,19 +30,24 @@ func (s *Decisions) ClaimOthers(ctx context.Context, kinds []string, limit int) 
 func (s *Decisions) claim(ctx context.Context, query string, args stmt.Args) ([]txn.Prepared, error) {
 	claimed, err := postgres.CollectFixed(ctx, s.db, func(row pgx.CollectableRow) (p txn.Prepared, err error) {
 		err = row.Scan(&p.ID, &p.Tenant, &p.Kind, &p.Topic, &p.ShardKey, &p.Ordered, &p.PreparedAt,
-			&p.Asked, &p.Expired)
+			&p.Asked, &p.Expired, &p.ExpiryRule)
 		return p, err
 	}, query, args)
 	return claimed, postgres.Wrap(err, "claiming prepared transactions")
 }
 
 // PostponePrepared stores the participant's answer, and makes the transaction
-// due again after the pause, or at its expiry if that is earlier; see
-// participants.Rows.
+// due again; see participants.Rows.
 func (s *Decisions) PostponePrepared(
-	ctx context.Context, id string, pause time.Duration, answer string, asked bool,
+	ctx context.Context, id string, pause time.Duration, answer txn.CheckAnswer, asked bool,
 ) error {
-	_, err := s.db.ExecUnconfirmed(ctx, postpone, stmt.Args{"id": id, "pause": pause, "answer": answer, "was_asked": asked})
+	_, err := s.db.ExecUnconfirmed(ctx, postpone, stmt.Args{
+		"id":            id,
+		"pause":         pause,
+		"answer":        answer.Why,
+		"has_committed": answer.State == txn.StateCommitted,
+		"was_asked":     asked,
+	})
 	return postgres.Wrap(err, "postponing the prepared transaction %s", id)
 }
 
@@ -57,6 +62,6 @@ func (s *Decisions) AskSoon(ctx context.Context, id string) error {
 // participants.Rows.
 func (s *Decisions) CountPrepared(ctx context.Context, soon time.Duration) ([]txn.PreparedCount, error) {
 	counts, err := postgres.Collect(ctx, s.db, pgx.RowToStructByPos[txn.PreparedCount], countPrepared,
-		stmt.Args{"soon": soon})
+		stmt.Args{"soon": soon, "patience": txn.OverdueAfter})
 	return counts, postgres.Wrap(err, "counting prepared transactions")
 }

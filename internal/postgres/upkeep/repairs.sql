@@ -29,7 +29,7 @@ WHERE greatest(noticed_at, known_since) > now() + @tolerance::interval;
 -- name: repairQuestions
 -- The expiry does not change, because the participant knows it.
 UPDATE txsvc.prepared
-SET due_at = least(due_at - (greatest(prepared_at, asked_at) - now()), expires_at),
+SET due_at = least(due_at - (greatest(prepared_at, asked_at) - now()), CASE WHEN expires_at > now() THEN expires_at END),
     prepared_at = least(prepared_at, now()),
     asked_at = CASE WHEN asked_at > now() THEN now() ELSE asked_at END
 WHERE greatest(prepared_at, asked_at) > now() + @tolerance::interval;

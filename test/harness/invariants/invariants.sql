@@ -26,7 +26,7 @@ checked AS (
         -- Retention goes by decided_at, and must keep the rows that still wait.
         CASE WHEN (decided_at IS NULL) <> (stage IN ('prepared', 'scheduled')) THEN 'decided_at' END,
         CASE WHEN (delivered_at IS NOT NULL) <> (stage = 'delivered') THEN 'delivered_at' END,
-        CASE WHEN (expires_at IS NOT NULL) <> (stage = 'prepared') THEN 'expires_at' END,
+        CASE WHEN expires_at IS NOT NULL AND stage <> 'prepared' THEN 'expires_at' END,
         CASE WHEN lease_until IS NOT NULL AND stage NOT IN ('pending', 'parked') THEN 'lease' END,
         CASE WHEN rejection IS NOT NULL AND stage <> 'rolled back' THEN 'rejection' END,
 

@@ -65,7 +65,7 @@ var breaks = map[string][]string{
 	},
 	"decided_at":   {change("tracked", "decided_at = NULL"), change("scheduled", "decided_at = now()")},
 	"delivered_at": {change("delivered", "delivered_at = NULL"), change("pending", "delivered_at = now()")},
-	"expires_at":   {change("prepared", "expires_at = NULL"), change("pending", "expires_at = now()")},
+	"expires_at":   {change("pending", "expires_at = now()")},
 	"lease":        {change("delivered", "lease_until = now()"), change("cancelled", "lease_until = 'infinity'")},
 	"rejection":    {change("pending", "rejection = '{}'")},
 	"fence":        {change("pending", "fenced = '{earlier, pending}'"), change("prepared", "fenced = '{prepared}'")},

@@ -74,6 +74,7 @@ type Row struct {
 	Asked    int       // how many times the participant was asked
 	// When the row was prepared, by the database's clock.
 	PreparedAt time.Time
+	ExpiryRule txn.ExpiryRule
 	// When the lease ends, by the database's clock; zero: none. A tracked row
 	// is leased to its process.
 	Lease time.Time

@@ -35,10 +35,13 @@ func (s *Store) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 		row := s.d.rowOf(a, txn.StatePrepared)
 		row.PreparedAt = row.DecidedAt
 		row.DecidedAt = time.Time{}
-		row.ExpiresAt = s.d.now().Add(a.External().ExpiresAfter)
-		row.DueAt = row.ExpiresAt
-		if at := s.d.now().Add(a.External().CheckAfter); a.Kind.External.Checked && at.Before(row.DueAt) {
-			row.DueAt = at
+
+		external := a.External()
+		row.ExpiryRule = external.ExpiryRule()
+		row.DueAt = s.d.now().Add(external.FirstDue())
+		if external.ExpiresAfter > 0 {
+			row.ExpiresAt = s.d.now().Add(external.ExpiresAfter)
+			row.DueAt = s.d.now().Add(min(external.FirstDue(), external.ExpiresAfter))
 		}
 
 		s.d.rows[row.ID] = &row
@@ -106,7 +109,7 @@ func (r *Row) toPrepared() txn.Prepared {
 
 // hasExpired reports whether a prepared row expired at least this long ago.
 func (d *Database) hasExpired(r *Row, ago time.Duration) bool {
-	return d.bugs.Early || !r.ExpiresAt.Add(ago).After(d.now())
+	return d.bugs.Early || !r.ExpiresAt.IsZero() && !r.ExpiresAt.Add(ago).After(d.now())
 }
 
 // TakeDecisions commits or rolls back prepared rows; see txn.Store. It holds
@@ -191,8 +194,7 @@ func (d *Database) decidedRows(choices []txn.Choice) (rows []*Row) {
 		if r == nil || !d.isDecidable(r) {
 			continue
 		}
-		expiresTooEarly := c.By == txn.ByExpiry && r.ExpiresAt.After(d.now())
-		if expiresTooEarly && !d.bugs.Early {
+		if c.By == txn.ByExpiry && !d.hasExpired(r, 0) {
 			continue
 		}
 
@@ -273,6 +275,7 @@ func (s *Store) claimPrepared(
 			p := r.toPrepared()
 			p.Asked = r.Asked
 			p.Expired = s.d.hasExpired(r, 0)
+			p.ExpiryRule = r.ExpiryRule
 			list = append(list, p)
 		}
 		return list
@@ -288,22 +291,27 @@ func (s *Store) ClaimPrepared(ctx context.Context, kind string, limit int) ([]tx
 // see participants.Rows.
 func (s *Store) ClaimOthers(ctx context.Context, kinds []string, limit int) ([]txn.Prepared, error) {
 	return s.claimPrepared(ctx, "others", limit, func(r *Row) bool {
-		return !slices.Contains(kinds, r.Kind) && s.d.hasExpired(r, s.d.config.Timing.UnknownKindGrace)
+		return !slices.Contains(kinds, r.Kind) && r.ExpiryRule == txn.ExpiresAlways &&
+			s.d.hasExpired(r, s.d.config.Timing.UnknownKindGrace)
 	})
 }
 
-// PostponePrepared makes a prepared row due after the pause, or at its expiry
-// if that is earlier; see participants.Rows.
-func (s *Store) PostponePrepared(ctx context.Context, id string, pause time.Duration, answer string, asked bool) error {
+// PostponePrepared makes a prepared row due again; see participants.Rows.
+func (s *Store) PostponePrepared(
+	ctx context.Context, id string, pause time.Duration, answer txn.CheckAnswer, asked bool,
+) error {
 	_, err := statement(ctx, s, "postpone", id, func() struct{} {
 		if r := s.d.rows[id]; r != nil && r.isPrepared() {
-			r.PendingReason = answer
+			r.PendingReason = answer.Why
+			if answer.State == txn.StateCommitted {
+				r.ExpiryRule = txn.ExpiresNever
+			}
 			if !asked {
 				r.Asked = max(r.Asked-1, 0)
 			}
 
 			r.DueAt = s.d.now().Add(pause)
-			if r.DueAt.After(r.ExpiresAt) {
+			if r.DueAt.After(r.ExpiresAt) && r.ExpiresAt.After(later(r.AskedAt, r.PreparedAt)) {
 				r.DueAt = later(r.ExpiresAt, s.d.now())
 			}
 		}
@@ -321,8 +329,16 @@ func (s *Store) CountPrepared(ctx context.Context, soon time.Duration) ([]txn.Pr
 			c.Kind = r.Kind
 			c.Count++
 			c.Oldest = max(c.Oldest, s.d.now().Sub(r.PreparedAt))
-			if r.ExpiresAt.Sub(s.d.now()) < min(soon, r.ExpiresAt.Sub(r.PreparedAt)/5) {
-				c.Expiring++
+
+			overdueAt := r.PreparedAt.Add(txn.OverdueAfter)
+			if !r.ExpiresAt.IsZero() {
+				overdueAt = r.ExpiresAt
+				if r.ExpiresAt.Sub(s.d.now()) < min(soon, r.ExpiresAt.Sub(r.PreparedAt)/5) {
+					c.Expiring++
+				}
+			}
+			if r.ExpiryRule == txn.ExpiresNever || !overdueAt.After(s.d.now()) {
+				c.Overdue++
 			}
 			byKind[r.Kind] = c
 		}

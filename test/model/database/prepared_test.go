@@ -29,6 +29,8 @@ func (f *fixture) prepare(id string, options ...option) *txn.Attempt {
 	return a
 }
 
+func undecided(why string) txn.CheckAnswer { return txn.CheckAnswer{State: txn.StateUnknown, Why: why} }
+
 func choice(a *txn.Attempt, d txn.Decision, by txn.Decider) txn.Choice {
 	p := txn.Prepared{ID: a.Request.ID, Topic: a.Kind.Topic, ShardKey: a.Request.ShardKey, Ordered: a.Kind.Ordered}
 	return txn.Choice{Prepared: p, Decision: d, By: by}
@@ -63,7 +65,7 @@ func TestPreparedRowIsDecidedOnce(t *testing.T) {
 		f.equal(len(f.takeDecisions(choice(a, txn.DecisionRollback, txn.ByExpiry))), 0)
 
 		// The participant's last answer is no reason for the committed message.
-		f.do(f.store.PostponePrepared(f.ctx, "acme/1", time.Hour, "unknown", true))
+		f.do(f.store.PostponePrepared(f.ctx, "acme/1", time.Hour, undecided("unknown"), true))
 		commit := choice(a, txn.DecisionCommit, txn.ByAPI)
 		commit.Result = []byte(`{"paid":true}`)
 		decided := f.takeDecisions(commit)[0]
@@ -156,11 +158,11 @@ func TestParticipantsAreAskedWhenDue(t *testing.T) {
 		wantDue(question{ID: "1", Asked: 3})
 
 		// A claim without a question does not count.
-		f.do(f.store.PostponePrepared(f.ctx, "1", 0, "too busy to ask", false))
+		f.do(f.store.PostponePrepared(f.ctx, "1", 0, undecided("too busy to ask"), false))
 		wantDue(question{ID: "1", Asked: 3})
 
 		// No pause outlasts the expiry. Two hours and ten minutes have passed.
-		f.do(f.store.PostponePrepared(f.ctx, "1", 100*time.Hour, "unknown", true))
+		f.do(f.store.PostponePrepared(f.ctx, "1", 100*time.Hour, undecided("unknown"), true))
 		f.equal(f.find("1").PendingReason, "unknown")
 		f.advance(7 * time.Hour)
 		wantDue()
@@ -179,5 +181,66 @@ func TestParticipantsAreAskedWhenDue(t *testing.T) {
 
 		wantDue(question{ID: "1", Asked: 4, Expired: true})
 		f.equal(len(f.takeDecisions(choice(first, txn.DecisionRollback, txn.ByExpiry))), 1)
+	})
+}
+
+func TestExpiredRowWaitsForAnAnswer(t *testing.T) {
+	onBoth(t, func(f *fixture) {
+		wantDue := func(want ...question) {
+			f.t.Helper()
+			f.questions(f.store.ClaimPrepared(f.ctx, kind, 1)).want(want)
+		}
+
+		f.prepare("1")
+		f.advance(expiresAfter + timing.UnknownKindGrace)
+
+		// A process without the kind cannot ask, so it leaves the row alone.
+		f.questions(f.store.ClaimOthers(f.ctx, []string{"other"}, 10)).want([]question{})
+
+		// The pause also holds after the expiry.
+		wantDue(question{ID: "1", Asked: 1, Expired: true})
+		f.do(f.store.PostponePrepared(f.ctx, "1", time.Hour, undecided("silent"), true))
+		wantDue()
+		f.advance(time.Hour)
+		wantDue(question{ID: "1", Asked: 2, Expired: true})
+
+		f.got(f.store.CountPrepared(f.ctx, time.Minute)).want([]txn.PreparedCount{
+			{Kind: kind, Count: 1, Expiring: 1, Overdue: 1, Oldest: 11 * time.Hour},
+		}, inHours)
+	})
+}
+
+func TestRowWithoutExpiry(t *testing.T) {
+	onBoth(t, func(f *fixture) {
+		a := f.prepare("1", func(a *txn.Attempt) { a.Kind.External = txn.External{} })
+		f.equal(f.find("1").ExpiresAt, time.Time{})
+		f.got(f.store.CountPrepared(f.ctx, time.Minute)).want([]txn.PreparedCount{{Kind: kind, Count: 1}}, inHours)
+
+		f.advance(1000 * time.Hour)
+		f.questions(f.store.ClaimOthers(f.ctx, []string{"other"}, 10)).want([]question{})
+		f.questions(f.store.ClaimPrepared(f.ctx, kind, 1)).want([]question{{ID: "1", Asked: 1}})
+		f.do(f.store.PostponePrepared(f.ctx, "1", time.Hour, undecided(""), false))
+		f.questions(f.store.ClaimPrepared(f.ctx, kind, 1)).want([]question{})
+		f.got(f.store.CountPrepared(f.ctx, time.Minute)).want([]txn.PreparedCount{
+			{Kind: kind, Count: 1, Overdue: 1, Oldest: 1000 * time.Hour},
+		}, inHours)
+
+		f.equal(len(f.takeDecisions(choice(a, txn.DecisionRollback, txn.ByExpiry))), 0)
+		f.equal(len(f.takeDecisions(choice(a, txn.DecisionCommit, txn.ByAPI))), 1)
+	})
+}
+
+func TestAnswerCommittedIsRemembered(t *testing.T) {
+	onBoth(t, func(f *fixture) {
+		f.prepare("1")
+		f.do(f.store.PostponePrepared(f.ctx, "1", 0, txn.CheckAnswer{State: txn.StateCommitted}, true))
+		f.do(f.store.PostponePrepared(f.ctx, "1", 0, undecided("unknown"), true))
+
+		claimed, err := f.store.ClaimPrepared(f.ctx, kind, 1)
+		f.do(err)
+		f.equal(claimed[0].ExpiryRule, txn.ExpiresNever)
+		f.got(f.store.CountPrepared(f.ctx, time.Minute)).want([]txn.PreparedCount{
+			{Kind: kind, Count: 1, Overdue: 1},
+		}, inHours)
 	})
 }

@@ -223,8 +223,15 @@ groups:
         expr: 'max by (job, kind) (txsvc_prepared_expiring) > 0'
         labels: {severity: page}
         annotations:
-          summary: 'Transactions of {{ $labels.kind }} are about to be rolled back undecided'
+          summary: 'Transactions of {{ $labels.kind }} reach their expiry undecided'
           runbook_url: docs/alerts.md#txsvcdecisionsmissing
+      - alert: TxsvcDecisionsOverdue
+        expr: 'max by (job, kind) (txsvc_prepared_overdue) > 0'
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'Transactions of {{ $labels.kind }} stay prepared until their participant or an operator decides'
+          runbook_url: docs/alerts.md#txsvcdecisionsoverdue
       - alert: TxsvcParticipantSilent
         expr: 'sum by (job, kind, result) (rate(txsvc_check_url_calls_total{result!~"committed|rolled_back|unknown"}[5m])) > 0'
         for: 10m

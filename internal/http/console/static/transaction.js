@@ -159,7 +159,7 @@ function timeline(t) {
     [isInHistory ? '' : t.decided_at, decision(t)],
     [t.deliver_at, 'the time for which the message was scheduled'],
     [t.delivered_at, 'the broker confirmed that the message is visible'],
-    [t.expires_at, 'it is rolled back, unless it is decided before'],
+    [t.expires_at, 'it expires; with a check_url, only an answer of the participant ends it'],
     ...(t.history ?? []).map((/** @type {any} */ e) => [e.at, [title(e), e.detail, e.by && `(${e.by})`].filter(Boolean).join(' · ')]),
   ];
   const sorted = events.filter(([at]) => at).sort(([a], [b]) => a.localeCompare(b));

@@ -26,9 +26,10 @@ claimed AS (
     UPDATE txsvc.prepared
     SET due_at = clock_timestamp() + $4::interval, asked_at = clock_timestamp(), asked = asked + 1
     WHERE id = ANY (ARRAY(SELECT id FROM due))
-    RETURNING id, prepared_at, asked, expires_at <= clock_timestamp() AS expired
+    RETURNING id, prepared_at, asked, expiry_rule, (expires_at <= asked_at) IS TRUE AS expired
 )
-SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, c.prepared_at, c.asked, c.expired
+SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered,
+    c.prepared_at, c.asked, c.expired, c.expiry_rule
 FROM claimed AS c,
     LATERAL (SELECT * FROM txsvc.transactions WHERE id = c.id OFFSET 0) AS t
 WHERE t.state = 'prepared';
@@ -41,25 +42,30 @@ WHERE t.state = 'prepared';
 PREPARE prepared_claimOthers AS
 WITH due AS MATERIALIZED (
     SELECT id FROM txsvc.prepared
-    WHERE kind <> ALL ($1) AND due_at <= now() AND expires_at <= clock_timestamp() - $2::interval
+    WHERE kind <> ALL ($1) AND due_at <= now() AND expiry_rule = 'always'
+        AND expires_at <= clock_timestamp() - $2::interval
     ORDER BY due_at LIMIT $3 FOR UPDATE SKIP LOCKED
 ),
 claimed AS (
     UPDATE txsvc.prepared
     SET due_at = clock_timestamp() + $4::interval, asked_at = clock_timestamp(), asked = asked + 1
     WHERE id = ANY (ARRAY(SELECT id FROM due))
-    RETURNING id, prepared_at, asked, expires_at <= clock_timestamp() AS expired
+    RETURNING id, prepared_at, asked, expiry_rule, (expires_at <= asked_at) IS TRUE AS expired
 )
-SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, c.prepared_at, c.asked, c.expired
+SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered,
+    c.prepared_at, c.asked, c.expired, c.expiry_rule
 FROM claimed AS c,
     LATERAL (SELECT * FROM txsvc.transactions WHERE id = c.id OFFSET 0) AS t
 WHERE t.state = 'prepared';
 
 
 -- $1: soon
+-- $2: patience
 PREPARE prepared_countPrepared AS
 SELECT kind, count(*),
     count(*) FILTER (WHERE expires_at < clock_timestamp() + least($1::interval, (expires_at - prepared_at) / 5)),
+    count(*) FILTER (WHERE expiry_rule = 'never'
+        OR coalesce(expires_at, prepared_at + $2::interval) <= clock_timestamp()),
     clock_timestamp() - min(prepared_at)
 FROM txsvc.prepared
 GROUP BY kind;
@@ -115,20 +121,24 @@ FROM decided;
 
 
 -- $1: pause
--- $2: answer
--- $3: was_asked
--- $4: id
+-- $2: has_committed
+-- $3: answer
+-- $4: was_asked
+-- $5: id
 PREPARE prepared_postpone AS
 WITH postponed AS (
     UPDATE txsvc.prepared
-    SET due_at = least(clock_timestamp() + $1::interval, greatest(expires_at, clock_timestamp())),
-        answer = $2,
-        asked = CASE WHEN $3 THEN asked ELSE greatest(asked - 1, 0) END
-    WHERE id = $4
-    RETURNING id, asked > 0 AND $3 AS is_question
+    SET due_at = least(
+            clock_timestamp() + $1::interval,
+            CASE WHEN expires_at > coalesce(asked_at, prepared_at) THEN greatest(expires_at, clock_timestamp()) END),
+        expiry_rule = CASE WHEN $2 THEN 'never' ELSE expiry_rule END,
+        answer = $3,
+        asked = CASE WHEN $4 THEN asked ELSE greatest(asked - 1, 0) END
+    WHERE id = $5
+    RETURNING id, asked > 0 AND $4 AS is_question
 )
 INSERT INTO txsvc.history (transaction_id, event, by, detail)
-SELECT id, 'asked', NULL, $2 FROM postponed WHERE is_question;
+SELECT id, 'asked', NULL, $3 FROM postponed WHERE is_question;
 
 
 -- $1: id
@@ -154,8 +164,9 @@ SELECT id, 'asked', NULL, $2 FROM postponed WHERE is_question;
 -- $21: ordered
 -- $22: created_at
 -- $23: expires_after
--- $24: due_after
--- $25: holds
+-- $24: expiry_rule
+-- $25: due_after
+-- $26: holds
 PREPARE prepared_prepare AS
 WITH written AS (
     INSERT INTO txsvc.transactions AS t (
@@ -183,8 +194,9 @@ WITH written AS (
     WHERE t.abandoned AND NOT (excluded.uniq_key = ANY (coalesce(t.fenced, '{}')))
     RETURNING id, kind, expires_at
 )
-INSERT INTO txsvc.prepared (id, kind, expires_at, due_at, holds)
-SELECT id, kind, expires_at, least(clock_timestamp() + $24::interval, expires_at), $25::bigint
+INSERT INTO txsvc.prepared (id, kind, expires_at, expiry_rule, due_at, holds)
+SELECT id, kind, expires_at, $24::text,
+    least(clock_timestamp() + $25::interval, expires_at), $26::bigint
 FROM written
 RETURNING expires_at;
 

@@ -95,7 +95,7 @@ UPDATE txsvc.producers SET seen_at = now() WHERE seen_at > now() + $1::interval;
 -- $1: tolerance
 PREPARE upkeep_repairQuestions AS
 UPDATE txsvc.prepared
-SET due_at = least(due_at - (greatest(prepared_at, asked_at) - now()), expires_at),
+SET due_at = least(due_at - (greatest(prepared_at, asked_at) - now()), CASE WHEN expires_at > now() THEN expires_at END),
     prepared_at = least(prepared_at, now()),
     asked_at = CASE WHEN asked_at > now() THEN now() ELSE asked_at END
 WHERE greatest(prepared_at, asked_at) > now() + $1::interval;
