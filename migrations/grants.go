@@ -19,11 +19,16 @@ type Roles struct {
 	Service   string // the service connects with it
 	Publisher string // may call txsvc.publish, and nothing else of the schema
 	Tables    string // a schema with tables of kinds: the service may read and change them
+
+	// Shared accepts roles that serve another database of the server. A role has
+	// one password for all databases, so its users then reach each of them.
+	Shared bool
 }
 
 // Grants returns statements that create missing roles and grant each its
 // rights. A database administrator can run them before or after the first
-// migration, and repeat them at any time. They set no passwords.
+// migration, and repeat them at any time. They set no passwords. Unless
+// r.Shared is set, the first statement fails if a role serves another database.
 func Grants(r Roles) (string, error) {
 	if r.Owner == "" || r.Service == "" {
 		return "", errors.New("both the owner and the service need a role")
@@ -45,6 +50,9 @@ func Grants(r Roles) (string, error) {
 	)
 
 	text := grantsRoles
+	if !r.Shared {
+		text = refuseSharedRoles + text
+	}
 	if r.Publisher != "" {
 		text += grantsPublisher
 	}
@@ -97,6 +105,38 @@ func quoteIdentifier(name string) string { return pgx.Identifier{name}.Sanitize(
 
 func quoteLiteral(name string) string { return "'" + strings.ReplaceAll(name, "'", "''") + "'" }
 
+// refuseSharedRoles reads pg_shdepend, which lists what each role owns or may use
+// in all databases. It accepts superusers and the administrator, who reach those
+// databases anyway. A right on the database itself shows an earlier run, because
+// a copy of a database lacks such rights.
+const refuseSharedRoles = `-- Roles belong to the whole server. A role that serves another database would open both with one password.
+do $$
+declare
+    here oid := (select oid from pg_database where datname = current_database());
+    shared text;
+begin
+    with uses as (
+        select r.rolname, d.classid, d.objid,
+            case when d.classid = 'pg_database'::regclass then d.objid else d.dbid end as database
+        from pg_roles r join pg_shdepend d on d.refclassid = 'pg_authid'::regclass and d.refobjid = r.oid
+        where r.rolname in ({owner name}, {service name}, {publisher name})
+            and not r.rolsuper and r.rolname <> current_user
+    ),
+    granted_before as (
+        select rolname from uses
+        where database = here and (classid = 'pg_database'::regclass
+            or rolname = {publisher name} and classid = 'pg_namespace'::regclass and objid = to_regnamespace('txsvc'))
+    )
+    select string_agg(distinct format('the role %I serves the database %I', rolname, datname), ', ') into shared
+    from uses join pg_database on pg_database.oid = database
+    where database <> here and rolname not in (table granted_before);
+
+    if shared is not null then
+        raise exception '%; give this database roles with other names, or pass --share-roles', shared;
+    end if;
+end $$;
+`
+
 const grantsRoles = `-- The role that runs "txsvc migrate up" and owns the tables, and the role that the service connects with.
 do $$
 declare
@@ -147,9 +187,7 @@ begin
     if not exists (select from pg_roles where rolname = {publisher name}) then
         create role {publisher} login;
     end if;
-    if not has_database_privilege({publisher name}, current_database(), 'connect') then
-        execute format('grant connect on database %I to %I', current_database(), {publisher name});
-    end if;
+    execute format('grant connect on database %I to %I', current_database(), {publisher name});
 end $$;
 `
 

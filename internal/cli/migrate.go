@@ -176,25 +176,31 @@ type migrateGrants struct {
 	Service   string `required:"" placeholder:"ROLE" help:"Role that the service connects with."`
 	Publisher string `placeholder:"ROLE" help:"Role of programs that publish from SQL."`
 	Tables    string `placeholder:"SCHEMA" help:"Schema with the tables of your kinds, which the service may read and change then."`
+	Shared    bool   `name:"share-roles" help:"Accept roles that serve another database of the server. Their passwords then open both databases."`
 	Apply     bool   `help:"Run the statements in the database of TXSVC_DATABASE_URL, whose user has to be an administrator."`
 }
 
 // Run prints the SQL that grants the database roles their rights. With --apply,
 // it runs the SQL.
 func (c *migrateGrants) Run(ctx context.Context, out output) error {
-	roles := migrations.Roles{Owner: c.Owner, Service: c.Service, Publisher: c.Publisher, Tables: c.Tables}
+	roles := migrations.Roles{
+		Owner: c.Owner, Service: c.Service, Publisher: c.Publisher, Tables: c.Tables, Shared: c.Shared,
+	}
 
 	if !c.Apply {
 		text, err := migrations.Grants(roles)
-		switch {
-		case err != nil:
-			return err
-		case out.json:
-			return writeJSON(out.stdout, map[string]any{"statements": text, "applied": false})
-		default:
-			_, err = fmt.Fprint(out.stdout, text)
+		if err != nil {
 			return err
 		}
+
+		// Outside a transaction, psql would go on granting after a refusal.
+		text = "begin;\n" + text + "commit;\n"
+		if out.json {
+			return writeJSON(out.stdout, map[string]any{"statements": text, "applied": false})
+		}
+
+		_, err = fmt.Fprint(out.stdout, text)
+		return err
 	}
 
 	if err := c.Check(); err != nil {

@@ -220,3 +220,56 @@ kinds:
 	}
 	e.AwaitOneMessage(id)
 }
+
+// TestGrantsRefuseRolesOfAnotherDatabase: a second database on the same server
+// gets a role of the first only with --share-roles.
+func TestGrantsRefuseRolesOfAnotherDatabase(t *testing.T) {
+	t.Parallel()
+	production, staging := stacktest.NewDatabase(t), stacktest.NewDatabase(t)
+
+	suffix := strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
+	grants := func(database, flags string) (string, error) {
+		args := strings.Fields("migrate grants " + strings.ReplaceAll(flags, "#", suffix))
+		return servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + database}, args...)
+	}
+	mustGrant := func(database, flags string) string {
+		t.Helper()
+		out, err := grants(database, flags)
+		if err != nil {
+			t.Fatalf("migrate grants %s: %v\n%s", flags, err, out)
+		}
+		return out
+	}
+
+	const roles = "--owner owner# --service service# --publisher shop#"
+	mustGrant(production, "--apply "+roles)
+
+	for role, flags := range map[string]string{
+		"owner":   "--owner owner# --service other_service#",
+		"service": "--owner other_owner# --service service#",
+		"shop":    "--owner other_owner# --service other_service# --publisher shop#",
+	} {
+		want := "the role " + role + suffix + " serves the database"
+		if out, err := grants(staging, "--apply "+flags); err == nil || !strings.Contains(out, want) {
+			t.Errorf("%s: got %s (%v), want the refusal %q", flags, out, err, want)
+		}
+	}
+
+	// The printed SQL refuses too, and leaves its transaction aborted.
+	conn, err := pgx.Connect(t.Context(), staging)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+
+	_, err = conn.Exec(t.Context(), mustGrant(staging, roles))
+	if status := conn.PgConn().TxStatus(); err == nil || !strings.Contains(err.Error(), "--share-roles") || status != 'E' {
+		t.Errorf("the printed SQL: got %v and the status %c, want a refusal and E", err, status)
+	}
+	execIn(t, staging, `do $$ begin assert to_regnamespace('txsvc') is null; end $$`)
+
+	// Once the roles are shared, the command can be repeated without the flag.
+	mustGrant(staging, "--apply --share-roles "+roles)
+	mustGrant(staging, "--apply "+roles)
+	mustGrant(production, "--apply "+roles)
+}

@@ -19,30 +19,74 @@ import (
 
 const productionPage = "docs/production.md"
 
-// TestProductionPage runs the commands of docs/production.md in one shell, and
-// replaces only the first block, which names the servers. The database is empty,
-// and its administrator is no superuser. The broker has access control, and
-// creates neither topics nor groups by itself.
+// TestProductionPage follows docs/production.md for two environments on the same
+// servers. The databases are empty, and their administrator is no superuser. The
+// broker has access control, and creates neither topics nor groups by itself.
 func TestProductionPage(t *testing.T) {
 	t.Parallel()
+	stack := stacktest.Guarded(t, devstack.Options{
+		PostgresConfig: map[string]string{"fsync": "on", "full_page_writes": "on"},
+		BrokerConfig:   map[string]string{"autoCreateTopicEnable": "false", "autoCreateSubscriptionGroup": "false"},
+	}, nil)
+	execIn(t, stack.DatabaseURL(), `create role admin login createrole password 'secret'`)
+
+	production := followProductionPage(t, stack, "production")
+	staging := followProductionPage(t, stack, "staging")
+
+	for i, name := range production.names {
+		if slices.Contains(staging.names, name) {
+			t.Errorf("got %q in both environments, want another %s in each", name, ownNames[i])
+		}
+	}
+
+	for _, e := range [][2]shopEnvironment{{production, staging}, {staging, production}} {
+		own, other := e[0], e[1]
+		for _, login := range own.logins {
+			execIn(t, login, `select 1`) // the other environment has changed no password
+
+			elsewhere := strings.Replace(login, "/"+own.database+"?", "/"+other.database+"?", 1)
+			for _, table := range []string{"orders", "payments", "handled", "txsvc.transactions"} {
+				wantDenied(t, elsewhere, `select from `+table)
+			}
+			wantDenied(t, elsewhere, `select txsvc.publish('`+other.names[0]+`', 'k', 'x')`)
+		}
+	}
+}
+
+// shopEnvironment is the result of the page's steps.
+type shopEnvironment struct {
+	database string
+	logins   []string // the URL of each role
+	names    []string // the values of ownNames
+}
+
+// ownNames are the shell's expressions for the names at the broker, beginning
+// with the topic.
+var ownNames = []string{"$TOPIC", "$BILLING", "$TXSVC_ROCKETMQ_GROUP", "$TXSVC_ROCKETMQ_ACCESS_KEY"}
+
+// followProductionPage runs the page's commands in one shell, and replaces only
+// the first block, which names the environment and the servers.
+func followProductionPage(t *testing.T, stack *devstack.Stack, name string) shopEnvironment {
+	t.Helper()
 	binary, err := servicetest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	stack := stacktest.Guarded(t, devstack.Options{
-		PostgresConfig: map[string]string{"fsync": "on", "full_page_writes": "on"},
-		BrokerConfig:   map[string]string{"autoCreateTopicEnable": "false", "autoCreateSubscriptionGroup": "false"},
-	}, nil)
+	database := "shop_" + name
+	execIn(t, stack.DatabaseURL(), `create database `+database+` owner admin`)
 
 	blocks := fenced(t, productionPage, "sh")
-	servers := productionServers(t, stack)
+	servers := productionServers(t, stack, name)
 	assigned := regexp.MustCompile(`(?m)^\w+=`)
 	if got, want := assigned.FindAllString(blocks[0], -1), assigned.FindAllString(servers, -1); !slices.Equal(got, want) {
 		t.Fatalf("got the variables %q in the first block, want %q", got, want)
 	}
 
-	cmd := await.Command(t, "bash", "-eu", "-c", killJobsAtExit+servers+strings.Join(blocks[1:], ""))
+	report := `
+		echo "$OWNER_URL $TXSVC_DATABASE_URL postgres://$SHOP:$SHOP_PASSWORD@$DATABASE $BILLING_URL" >logins
+		echo "` + strings.Join(ownNames, " ") + `" >names`
+	cmd := await.Command(t, "bash", "-eu", "-c", killJobsAtExit+servers+strings.Join(blocks[1:], "")+report)
 	cmd.Dir = t.TempDir()
 	path := []string{filepath.Dir(binary), administratorsMQAdmin(t, stack), os.Getenv("PATH")}
 	cmd.Env = append(cmd.Environ(), "PATH="+strings.Join(path, ":"))
@@ -60,19 +104,26 @@ func TestProductionPage(t *testing.T) {
 		`"state":"committed","delivery":"pending"`,
 		fenced(t, productionPage+"#8-consume", "text")[0])
 
-	for _, unwanted := range []string{"superuser", "owns the schema", "Exception"} {
+	// A third row would be a message of the other environment.
+	for _, unwanted := range []string{"superuser", "owns the schema", "Exception", "3  customer-7"} {
 		if strings.Contains(out, unwanted) {
 			t.Errorf("got %s, want no %q in it", out, unwanted)
 		}
 	}
+
+	words := func(file string) []string {
+		text, err := os.ReadFile(filepath.Join(cmd.Dir, file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.Fields(string(text))
+	}
+	return shopEnvironment{database: database, logins: words("logins"), names: words("names")}
 }
 
-// productionServers creates an empty database with its administrator, and
-// returns the first block of the page for these servers.
-func productionServers(t *testing.T, stack *devstack.Stack) string {
+// productionServers returns the first block of the page for these servers.
+func productionServers(t *testing.T, stack *devstack.Stack, name string) string {
 	t.Helper()
-	execIn(t, stack.DatabaseURL(), `create role admin login createrole password 'secret'`)
-	execIn(t, stack.DatabaseURL(), `create database shop owner admin`)
 
 	server, err := url.Parse(stack.DatabaseURL())
 	if err != nil {
@@ -84,7 +135,8 @@ func productionServers(t *testing.T, stack *devstack.Stack) string {
 	}
 
 	return strings.Join([]string{
-		"DATABASE='" + server.Host + "/shop?sslmode=disable'",
+		"ENVIRONMENT=" + name,
+		`DATABASE="` + server.Host + `/shop_$ENVIRONMENT?sslmode=disable"`,
 		`ADMIN_URL="postgres://admin:secret@$DATABASE"`,
 		"NAMESERVERS=" + strings.Replace(stack.Nameservers()[0], "127.0.0.1", "localhost", 1), // a name, as on the page
 		"CLUSTER=DefaultCluster",

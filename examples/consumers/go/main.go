@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -23,7 +24,11 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-const group = "shop-go"
+// Each environment has its own topic and group.
+var (
+	topic = cmp.Or(os.Getenv("ROCKETMQ_TOPIC"), "orders")
+	group = cmp.Or(os.Getenv("ROCKETMQ_GROUP"), "shop-go")
+)
 
 func main() {
 	rlog.SetLogLevel("error") // the library's warnings contain message bodies
@@ -97,7 +102,7 @@ func consume(db *pgxpool.Pool, nameservers []string) (rocketmq.PushConsumer, err
 		}
 		return consumer.ConsumeSuccess, nil
 	}
-	return c, c.Subscribe("orders", consumer.MessageSelector{}, handle)
+	return c, c.Subscribe(topic, consumer.MessageSelector{}, handle)
 }
 
 // once does the work unless the message is a repeat. BeginFunc rolls back after
