@@ -484,6 +484,21 @@ tests:
             exp_annotations:
               summary: 'Transactions of invoice.issue expired undecided'
               runbook_url: docs/alerts.md#txsvcdecidedbyexpiry
+  - name: TxsvcKeyExpires
+    interval: 1m
+    input_series: # 1210200 is two weeks and ten minutes
+      - {series: 'txsvc_api_key_expiry_timestamp_seconds{name="checkout",instance="a:8080",job="txsvc"}', values: '1210200x60'}
+      - {series: 'txsvc_api_key_expiry_timestamp_seconds{name="rotated",instance="a:8080",job="txsvc"}', values: '1210200x15 7776000x45'}
+      - {series: 'txsvc_api_key_expiry_timestamp_seconds{name="revoked",instance="a:8080",job="txsvc"}', values: '1210200x15 stale'}
+    alert_rule_test:
+      - {alertname: TxsvcKeyExpires, eval_time: 9m}
+      - alertname: TxsvcKeyExpires
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: txsvc, name: checkout, severity: ticket}
+            exp_annotations:
+              summary: 'The API key checkout expires within two weeks, or has expired'
+              runbook_url: docs/alerts.md#txsvckeyexpires
   - name: TxsvcRetentionBehind
     interval: 1m
     input_series:

@@ -195,6 +195,13 @@ func (e *examination) examineKeys(ctx context.Context, db *postgres.DB) {
 		})
 	}
 
+	now := time.Now()
+	for _, expiry := range guard.Expiries() {
+		if expiry.IsNear(now) {
+			e.report.Add(doctor.KeyExpiry(expiry.Name, expiry.At, now))
+		}
+	}
+
 	for _, check := range guard.Checks {
 		e.addCheck(check())
 	}

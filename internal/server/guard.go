@@ -63,6 +63,8 @@ type guard struct {
 	loops  []func(ctx context.Context)
 	// tenants returns the tenants that keys and tokens name; nil: there are none.
 	tenants func() []string
+	// Expiries returns when the API keys expire.
+	Expiries func() []access.Expiry
 }
 
 // Open loads the API keys. The keys in databaseKeys are read as soon as the database
@@ -72,6 +74,7 @@ func (g AuthOptions) Open(
 ) (*guard, error) {
 	opened := &guard{access: permit.Access{MetricsKey: g.MetricsKey, DocumentKey: g.OpenAPIKey}}
 	authenticator := new(access.Authenticator)
+	opened.Expiries = authenticator.Expiries
 	if extraKeys != nil {
 		authenticator.Keyrings = append(authenticator.Keyrings, extraKeys)
 	}

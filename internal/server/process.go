@@ -116,6 +116,12 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, requestLog *
 		log.WarnContext(ctx, "TLS is off; API keys and tokens are not encrypted on the network")
 	}
 
+	expiries := keyExpiries{list: p.guard.Expiries, log: log}
+	p.registry.MustRegister(expiries)
+	if s.requiresKey() {
+		p.guard.loops = append(p.guard.loops, expiries.Run)
+	}
+
 	registerProcessMetrics(p.registry)
 	p.registry.MustRegister(p.db.Collector())
 	p.connections = listener.NewConnections(s.MaxConnections, timing.IdleTimeout, p.registry)

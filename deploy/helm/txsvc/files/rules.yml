@@ -245,6 +245,12 @@ groups:
         annotations:
           summary: 'Transactions of {{ $labels.kind }} expired undecided'
           runbook_url: docs/alerts.md#txsvcdecidedbyexpiry
+      - alert: TxsvcKeyExpires
+        expr: 'min by (job, name) (txsvc_api_key_expiry_timestamp_seconds) - time() < 14 * 86400'
+        labels: {severity: ticket}
+        annotations:
+          summary: 'The API key {{ $labels.name }} expires within two weeks, or has expired'
+          runbook_url: docs/alerts.md#txsvckeyexpires
       - alert: TxsvcRetentionBehind
         expr: 'max by (job) (txsvc_retention_behind_seconds) > 6 * 3600'
         for: 30m
