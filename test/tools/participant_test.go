@@ -322,6 +322,15 @@ kinds:
 		})
 	}
 
+	// Without its table, the participant must not answer "unknown", because that
+	// answer ends an expired transaction.
+	db.exec(t, `ALTER TABLE txsvc_barrier RENAME TO unreadable`)
+	s.MustPost("/v1/transactions", `{"kind": "payment.external", "id": "unreadable", "shard_key": "ann", "payload": {}}`,
+		http.StatusCreated)
+	s.AwaitMetric(`txsvc_check_url_calls_total{kind="payment.external",result="status"`, 1)
+	s.MustPost("/v1/transactions/unreadable/rollback", ``, http.StatusOK)
+	db.exec(t, `ALTER TABLE unreadable RENAME TO txsvc_barrier`)
+
 	status, state := pay("paid", 100)
 	want("a payment", status, state, http.StatusCreated, "committed")
 	status, state = pay("paid", 100)
