@@ -91,6 +91,8 @@ func (d *dispatcher) group(name txn.Group) *group {
 
 // wake starts the delivery of a row that waits in the database.
 func (d *dispatcher) wake(w txn.Waiting) {
+	d.backlogs.AddRow()
+
 	if !w.Ordered {
 		d.wakeGroup(txn.Group{Broker: w.Broker, Topic: w.Topic})
 		return
@@ -228,9 +230,31 @@ func (d *dispatcher) sendBuffered(ctx context.Context, name txn.Group) int {
 	return len(claims)
 }
 
+// sendBufferedMeanwhile keeps sending rows from memory during a step of a backlog,
+// until stop is called. That step can wait so long that they would join the backlog.
+func (d *dispatcher) sendBufferedMeanwhile(ctx context.Context, name txn.Group) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		for pause.For(ctx, worker.GatherPause(worker.ClaimLimit)) && d.availability.IsOpen(name) {
+			d.sendBuffered(ctx, name)
+		}
+	})
+
+	return func() {
+		cancel()
+		sending.Wait()
+	}
+}
+
 // sendUnordered delivers the rows that have been due longest, and reports whether
 // there may be more.
 func (d *dispatcher) sendUnordered(ctx context.Context, g *group, brokers []string) (more bool) {
+	if g.wasFull && g.Topic != "" {
+		defer d.sendBufferedMeanwhile(ctx, g.Group)()
+	}
+
 	limit := g.limit()
 	claims, _, ok := d.dispatch(ctx, g, func(ctx context.Context) ([]txn.Claim, error) {
 		if g.Topic == "" {

@@ -275,7 +275,7 @@ func TestBacklogsGiveWay(t *testing.T) {
 	for suffix, g := range groupsBySuffix {
 		for rows, want := range map[int]time.Duration{
 			worker.ClaimLimit / 2: claimTime / 2,
-			5 * worker.ClaimLimit: claimTime + 4*3*claimTime, // the first claim shows the backlog
+			5 * worker.ClaimLimit: claimTime + 4*4*claimTime, // the first claim shows the backlog
 		} {
 			synctest.Test(t, func(t *testing.T) {
 				store := &backlog{
@@ -284,7 +284,7 @@ func TestBacklogsGiveWay(t *testing.T) {
 				}
 				s := setup(store.world, func(p *Ports) {
 					p.Store = store
-					p.RequestLoad = func() (uint64, bool) { return 0, true }
+					p.AreRequestsQueueing = func() bool { return true }
 				})
 
 				began := time.Now()
@@ -297,6 +297,52 @@ func TestBacklogsGiveWay(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// setupRest returns a service whose backlog of one sort has just begun a long rest.
+func setupRest(t *testing.T, suffix string) (*Service, *backlog) {
+	store := &backlog{fakePorts: fakePorts{world: &world{}}, suffix: suffix, rows: 3500, rowTime: 200 * time.Microsecond}
+	s := setup(store.world, func(p *Ports) {
+		p.Store = store
+		p.AreRequestsQueueing = func() bool { return true }
+	})
+
+	schedule(t, s.scheduler)
+	s.dispatcher.wakeGroup(groupsBySuffix[suffix])
+	time.Sleep(410 * time.Millisecond) // two claims
+	synctest.Wait()
+	store.Calls()
+
+	return s, store
+}
+
+func TestNewRowsPassARestingBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, store := setupRest(t, "")
+
+		s.Buffer(deliverytest.Claims("new")[0])
+		time.Sleep(worker.GatherPause(worker.ClaimLimit))
+		deliverytest.WantCalls(t, store.Calls("attempt"), "send new")
+	})
+}
+
+// Requests add to an ordered backlog, so it must not rest until they overtake it.
+func TestNewRowsEndARest(t *testing.T) {
+	for added, want := range map[int]int{600: 2, 700: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			s, store := setupRest(t, "/k")
+
+			for range added {
+				s.Wake(ofKey("k"))
+			}
+			time.Sleep(10 * time.Millisecond)
+			synctest.Wait()
+
+			if got := len(store.limits); got != want {
+				t.Errorf("%d new rows after a claim of 1,000: got %d claims, want %d", added, got, want)
+			}
+		})
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/publisher"
 	"github.com/txsvc/txsvc/internal/delivery/repair"
-	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
@@ -38,8 +37,8 @@ type Ports struct {
 	Topics []publisher.Topic
 	// LastRequest returns when this process last got a request.
 	LastRequest func() time.Time
-	// RequestLoad makes backlogs give way to requests. It may be nil.
-	RequestLoad worker.RequestLoad
+	// AreRequestsQueueing makes backlogs give way to requests. It may be nil.
+	AreRequestsQueueing func() bool
 	// Tamper lets tests replace the gathered evidence. It is nil in the service.
 	Tamper func(Evidence) Evidence
 

@@ -33,7 +33,7 @@ func New(
 		stagger:     ports.Stagger,
 		log:         log,
 		scheduler:   worker.NewScheduler(),
-		backlogs:    worker.NewBacklogs(ports.RequestLoad, timing),
+		backlogs:    worker.NewBacklogs(ports.AreRequestsQueueing, timing),
 		poller:      worker.NewPoller(timing.PollInterval, timing),
 		budget:      ports.Budget,
 		lastRequest: ports.LastRequest,

@@ -154,7 +154,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 
 	var service *flow.Service // set below, because the service and the deliveries refer to each other
 	ports.LastRequest = func() time.Time { return service.LastRequest() }
-	ports.RequestLoad = func() (uint64, bool) { return service.Load() }
+	ports.AreRequestsQueueing = func() bool { return service.HasQueue() }
 	g.deliveries = delivery.New(ports, timing, metrics, g.registry, log)
 	service = flow.NewService(flowConfig, kinds, router, mq, store, g.deliveries, metrics, log)
 	g.service = service

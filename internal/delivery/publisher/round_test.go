@@ -250,13 +250,13 @@ func TestBacklogsWaitSideBySide(t *testing.T) {
 }
 
 // TestBacklogGivesWay: a round takes 2 ms in the database. While requests queue, it
-// rests twice as long, and so a backlog needs three times as long.
+// rests three times as long, and so a backlog keeps a quarter of its speed.
 func TestBacklogGivesWay(t *testing.T) {
-	for areQueueing, want := range map[bool]int{false: 30, true: 10} {
+	for areQueueing, want := range map[bool]int{false: 30, true: 8} {
 		synctest.Test(t, func(t *testing.T) {
 			d := &table{}
 			publishing(t, d, 1, 40*backlogRoundSize, func(p *Ports) {
-				p.Backlogs = worker.NewBacklogs(func() (uint64, bool) { return 0, areQueueing }, timing)
+				p.Backlogs = worker.NewBacklogs(func() bool { return areQueueing }, timing)
 			})
 
 			var got int

@@ -25,33 +25,29 @@ const (
 	maxStepMemory = max(txn.ClaimBytes+txn.MaxMessageSize+ClaimLimit*messageOverhead,
 		txn.PublishedBytes+MaxBacklogStep*messageOverhead)
 
-	// minLead is the number of messages that backlogs send for each request, at least.
+	// minLead is the number of messages that backlogs send for each new row, at least.
 	minLead = 1.5
 	// maxRestFactor limits a rest, as a multiple of the database's time for the steps
 	// before it.
-	maxRestFactor = 2
+	maxRestFactor = 3
 	// queueCheckInterval is the pause between two looks at the requests during a rest.
 	queueCheckInterval = 2 * time.Millisecond
 )
-
-// RequestLoad returns how many requests the process has admitted so far, and whether
-// requests are queueing now.
-type RequestLoad func() (admitted uint64, areQueueing bool)
 
 // Backlogs limits the steps of all groups that have more messages than one step
 // takes. It limits their memory and their use of the database, but not their
 // waiting: while one step waits for its broker, the others go on.
 //
 // Requests come first, so no step begins while they queue. Two limits of that rest
-// let a backlog end under any load. Backlogs stay ahead of the requests, which may
-// add to them. And they keep a third of their speed, because messages that are
-// published in SQL come without requests.
+// let a backlog end under any load. Backlogs stay ahead of the rows that this
+// process adds to them. And they keep a quarter of their speed, because other
+// messages come unannounced, such as those that are published in SQL.
 //
 // Backlogs is safe for concurrent use.
 type Backlogs struct {
-	load   RequestLoad
-	timing txn.Timing
-	memory *budget.Pool
+	areRequestsQueueing func() bool
+	timing              txn.Timing
+	memory              *budget.Pool
 
 	// A step that waits for memory holds a slot for reading. So the steps that are
 	// about to free memory have slots of their own.
@@ -59,20 +55,20 @@ type Backlogs struct {
 	storing chan struct{}
 
 	// These fields describe the time since the last rest.
-	mu       sync.Mutex
-	admitted uint64        // the number of requests at its start
-	sent     int           // messages
-	worked   time.Duration // in the database
+	mu     sync.Mutex
+	added  int           // rows
+	sent   int           // messages
+	worked time.Duration // in the database
 }
 
-// NewBacklogs returns a Backlogs. Without a load, steps never rest.
-func NewBacklogs(load RequestLoad, timing txn.Timing) *Backlogs {
+// NewBacklogs returns a Backlogs. If areRequestsQueueing is nil, steps never rest.
+func NewBacklogs(areRequestsQueueing func() bool, timing txn.Timing) *Backlogs {
 	return &Backlogs{
-		load:    load,
-		timing:  timing,
-		memory:  budget.New(backlogMemory),
-		reading: make(chan struct{}, backlogSlots),
-		storing: make(chan struct{}, backlogSlots),
+		areRequestsQueueing: areRequestsQueueing,
+		timing:              timing,
+		memory:              budget.New(backlogMemory),
+		reading:             make(chan struct{}, backlogSlots),
+		storing:             make(chan struct{}, backlogSlots),
 	}
 }
 
@@ -104,24 +100,29 @@ func (b *Backlogs) Admit(ctx context.Context) (*Permit, error) {
 
 // endRest ends a rest of this length, unless the rest has to go on.
 func (b *Backlogs) endRest(rested time.Duration) (hasEnded bool) {
-	if b.load == nil {
-		return true
-	}
+	areQueueing := b.areRequestsQueueing != nil && b.areRequestsQueueing()
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	admitted, areQueueing := b.load()
-	isAhead := float64(b.sent) > minLead*float64(admitted-b.admitted)
-	if areQueueing && isAhead && rested < min(maxRestFactor*b.worked, b.timing.PollInterval) {
+	isAhead := float64(b.sent) > minLead*float64(b.added)
+	if areQueueing && isAhead && rested < min(maxRestFactor*b.worked, b.timing.FirstBackoff) {
 		return false
 	}
 
-	b.admitted = admitted
+	b.added = 0
 	b.sent = 0
 	b.worked = 0
 
 	return true
+}
+
+// AddRow records that this process has left a new row in the database.
+func (b *Backlogs) AddRow() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	b.added++
 }
 
 func (b *Backlogs) record(sent int, worked time.Duration) {

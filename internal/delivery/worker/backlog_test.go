@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
 const ms = time.Millisecond
@@ -33,23 +35,27 @@ func step(t *testing.T, b *Backlogs, brokerTime time.Duration) {
 func TestRest(t *testing.T) {
 	for name, tc := range map[string]struct {
 		queueFor   time.Duration // from the start of the step
-		perSecond  float64       // admitted requests
+		addedPerMS int           // rows
 		brokerTime time.Duration
 		want       time.Duration
 	}{
-		"no request waits":             {perSecond: 1000},
-		"the queue empties":            {queueFor: 30 * ms, perSecond: 1000, want: 10 * ms},
-		"the queue stays":              {queueFor: time.Hour, perSecond: 1000, want: 40 * ms},
-		"requests are stuck":           {queueFor: time.Hour, want: 40 * ms},
-		"the broker is far":            {queueFor: time.Hour, brokerTime: time.Second, want: 40 * ms},
-		"requests would soon overtake": {queueFor: time.Hour, perSecond: 20_000, want: 14 * ms},
-		"requests are ahead":           {queueFor: time.Hour, perSecond: 50_000},
+		"no request waits":             {addedPerMS: 1},
+		"the queue empties":            {queueFor: 30 * ms, addedPerMS: 1, want: 10 * ms},
+		"the queue stays":              {queueFor: time.Hour, addedPerMS: 1, want: 60 * ms},
+		"the broker is far":            {queueFor: time.Hour, brokerTime: time.Second, want: 60 * ms},
+		"new rows would soon overtake": {queueFor: time.Hour, addedPerMS: 20, want: 14 * ms},
+		"new rows are ahead":           {queueFor: time.Hour, addedPerMS: 50},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
-			b := NewBacklogs(func() (uint64, bool) {
-				return uint64(tc.perSecond * time.Since(start).Seconds()), time.Since(start) < tc.queueFor
-			}, txn.DefaultTiming())
+			b := NewBacklogs(func() bool { return time.Since(start) < tc.queueFor }, txn.DefaultTiming())
+			deliverytest.RunInBackground(t, func(ctx context.Context) {
+				for wait := ms / 2; pause.For(ctx, wait); wait = ms {
+					for range tc.addedPerMS {
+						b.AddRow()
+					}
+				}
+			})
 			step(t, b, tc.brokerTime)
 
 			began := time.Now()
@@ -105,7 +111,7 @@ func TestBacklogsShareTheDatabase(t *testing.T) {
 // A stop ends the rest, and frees what the step had.
 func TestStopDuringARest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBacklogs(func() (uint64, bool) { return 0, true }, txn.DefaultTiming())
+		b := NewBacklogs(func() bool { return true }, txn.DefaultTiming())
 		step(t, b, 0)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 5*ms)

@@ -123,12 +123,9 @@ func (s *Service) Refusal() error { return s.gate.Refusal() }
 // LastRequest returns when the last transaction was submitted.
 func (s *Service) LastRequest() time.Time { return s.gate.LastArrival() }
 
-// Load returns how many transactions were admitted so far, and whether requests
-// are queueing at the gate or for an ordered shard key.
-func (s *Service) Load() (admitted uint64, areQueueing bool) {
-	admitted, areQueueing = s.gate.Load()
-	return admitted, areQueueing || s.keyLocks.hasQueue()
-}
+// HasQueue reports whether requests are queueing at the gate or for an ordered
+// shard key.
+func (s *Service) HasQueue() bool { return s.gate.HasQueue() || s.keyLocks.hasQueue() }
 
 // Get returns the transaction with the id, with StateUnknown while its outcome
 // is being found out. Errors are *Error.

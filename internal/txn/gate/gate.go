@@ -78,7 +78,6 @@ type Gate struct {
 	limit          float64       // how many counted passes are allowed
 	counted        []*Pass       // passes that count towards the limit
 	inside         int           // all passes that have not left, counted or not
-	admitted       uint64        // passes since the start
 	waiting        []*Pass       // in the order in which they came
 	sweepScheduled bool          // the timer that calls Gate.sweep is running
 	lastStuckCheck time.Time     // last search for stuck requests
@@ -213,13 +212,13 @@ func (g *Gate) LastArrival() time.Time {
 	return g.lastArrival
 }
 
-// Load returns how many requests the gate has admitted, and whether it has too
-// many now: some are waiting, or it has just refused one.
-func (g *Gate) Load() (admitted uint64, areQueueing bool) {
+// HasQueue reports whether requests are waiting, or one was just refused. A shut
+// gate has hardly a queue, but refuses requests instead.
+func (g *Gate) HasQueue() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	return g.admitted, len(g.waiting) > 0 || time.Since(g.lastRefusal) < calmPeriod
+	return len(g.waiting) > 0 || time.Since(g.lastRefusal) < calmPeriod
 }
 
 // Working returns the number of requests that count towards the limit.
@@ -317,7 +316,6 @@ func (g *Gate) refuse(reason metrics.Counter, now time.Time) error {
 func (g *Gate) admit(p *Pass) {
 	p.begin = time.Now()
 	p.usual = time.Duration(p.group.recent * float64(time.Second))
-	g.admitted++
 	g.inside++
 	p.group.inside++
 	g.count(p)

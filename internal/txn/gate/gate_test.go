@@ -337,35 +337,35 @@ func wantCode(t *testing.T, err error, code txn.Code) {
 	}
 }
 
-// TestLoad: a full gate is not yet queueing. It is while a request waits, and for a
+// TestHasQueue: a full gate is not yet queueing. It is while a request waits, and for a
 // moment after a refusal.
-func TestLoad(t *testing.T) {
+func TestHasQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, group := newTestGate(2, 1)
-		want := func(when string, admitted uint64, areQueueing bool) {
+		want := func(when string, hasQueue bool) {
 			t.Helper()
 			synctest.Wait()
-			if got, gotQueueing := g.Load(); got != admitted || gotQueueing != areQueueing {
-				t.Errorf("%s: got %d and %t, want %d and %t", when, got, gotQueueing, admitted, areQueueing)
+			if got := g.HasQueue(); got != hasQueue {
+				t.Errorf("%s: got a queue: %t, want %t", when, got, hasQueue)
 			}
 		}
 
 		first, _ := g.Enter(t.Context(), group)
-		want("one works", 1, false)
+		want("one works", false)
 
 		go func() {
 			second, _ := g.Enter(t.Context(), group)
 			second.Leave(false)
 		}()
-		want("one waits", 1, true)
+		want("one waits", true)
 
 		if g.Refusal() == nil {
 			t.Fatal("got room for a third request, want a refusal")
 		}
 		first.Leave(false)
-		want("after a refusal", 2, true)
+		want("after a refusal", true)
 
 		time.Sleep(calmPeriod)
-		want("later", 2, false)
+		want("later", false)
 	})
 }
