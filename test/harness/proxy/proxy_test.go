@@ -76,6 +76,14 @@ func read(t *testing.T, addr string, length int) (string, net.Conn) {
 	}
 	t.Cleanup(func() { c.Close() })
 
+	return readFrom(t, c, length), c
+}
+
+// readFrom returns the next bytes, or fewer if the connection ends. A connection
+// that stays open and silent fails the test.
+func readFrom(t *testing.T, c net.Conn, length int) string {
+	t.Helper()
+
 	_ = c.SetReadDeadline(time.Now().Add(30 * time.Second))
 	got := make([]byte, length)
 	n, err := io.ReadFull(c, got)
@@ -83,7 +91,7 @@ func read(t *testing.T, addr string, length int) (string, net.Conn) {
 		t.Fatal("neither an answer nor an end within 30 s")
 	}
 
-	return string(got[:n]), c
+	return string(got[:n])
 }
 
 func TestProxy(t *testing.T) {
@@ -113,8 +121,8 @@ func TestProxy(t *testing.T) {
 	}
 
 	p.Cut()
-	if n, err := before.Read(make([]byte, 1)); err == nil {
-		t.Errorf("read %d bytes of a connection that was cut", n)
+	if got := readFrom(t, before, 1); got != "" {
+		t.Errorf("got %q over a connection that was cut", got)
 	}
 }
 
