@@ -144,8 +144,8 @@ func (d *delivery) isVisible(ctx context.Context, m txn.Message) (visible bool, 
 		firstOffset = txn.NoHalf
 	}
 
-	n, err := d.manager.mq.Visible(ctx, m, firstOffset, d.began.Add(-txn.ClockSkew), indexed)
-	return n > 0, err
+	copies, err := d.manager.mq.Visible(ctx, m, firstOffset, d.began.Add(-txn.ClockSkew), indexed)
+	return copies.Whole > 0, err
 }
 
 // send makes the message visible in the queue of target, and reports whether

@@ -209,6 +209,6 @@ func (p *Producer) indexShowsVisible(ctx context.Context, m txn.Message, firstOf
 	ctx, cancel := context.WithTimeout(ctx, p.timing.ShortTimeout)
 	defer cancel()
 
-	n, err := p.mq.Visible(ctx, m, firstOffset, began.Add(-txn.ClockSkew), true)
-	return err == nil && n > 0
+	copies, err := p.mq.Visible(ctx, m, firstOffset, began.Add(-txn.ClockSkew), true)
+	return err == nil && copies.Whole > 0
 }

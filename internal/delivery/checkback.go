@@ -122,6 +122,12 @@ func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (an
 		resolution = txn.ResolutionRollback
 	}
 
+	// The broker has made this copy from a torn half message, so the commit would
+	// lack properties too. The row delivers the whole message.
+	if resolution == txn.ResolutionCommit && !m.HasLabelsOf(t.Message()) {
+		resolution = txn.ResolutionRollback
+	}
+
 	switch resolution {
 	case txn.ResolutionDelivered:
 		if shown, err := cb.courier.Reopen(ctx, m, h); !shown {

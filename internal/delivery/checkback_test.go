@@ -45,6 +45,11 @@ func TestCheckback(t *testing.T) {
 			ours,
 			[]string{decide, answered + "unknown"},
 		},
+		"committed, and a tear has taken the tag": {
+			&world{Resolution: txn.ResolutionCommit, RowTag: "paid"},
+			ours,
+			[]string{decide, rollback, answered + "rollback"},
+		},
 		"committed, and at another broker": {
 			&world{Resolution: txn.ResolutionCommit},
 			escaped,

@@ -95,8 +95,8 @@ func testAccessControlled(t *testing.T, stack *devstack.Stack, guardsOffsets boo
 
 	await.Success(t, 20*time.Second, func() error {
 		n, err := c.Visible(t.Context(), m, half.CommitLogOffset, time.Now().Add(-time.Hour), true)
-		if err == nil && n != 1 {
-			err = fmt.Errorf("the index knows %d copies, want 1", n)
+		if err == nil && n.Whole != 1 {
+			err = fmt.Errorf("the index knows %d copies, want 1", n.Whole)
 		}
 		return err
 	})

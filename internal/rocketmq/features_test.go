@@ -177,7 +177,7 @@ func TestLateQuorum(t *testing.T) {
 			pause(false)
 			await.Success(t, time.Minute, func() error {
 				copies, err := f.client.Visible(t.Context(), late, -1, time.Now().Add(-time.Minute), true)
-				if err == nil && copies != 1 {
+				if err == nil && copies.Whole != 1 {
 					err = errors.New("what the leader had in its log is not visible")
 				}
 				return err

@@ -175,7 +175,9 @@ func TestVisibleCountsCopies(t *testing.T) {
 func (f *fixture) copies(m txn.Message, first int64, since time.Time, indexed bool) (n int, err error) {
 	f.t.Helper()
 	await.True(f.t, time.Minute, "the end of the search", func() bool {
-		n, err = f.client.Visible(f.t.Context(), m, first, since, indexed)
+		var copies txn.Copies
+		copies, err = f.client.Visible(f.t.Context(), m, first, since, indexed)
+		n = copies.Whole
 		return txn.ReasonOf(err) != txn.ReasonSearching
 	})
 	return n, err

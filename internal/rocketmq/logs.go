@@ -192,6 +192,10 @@ func (ix *Index) pullRange(ctx context.Context, key queueKey, part span) (found 
 }
 
 func (ix *Index) toQueued(m *remoting.Message) txn.Queued {
+	if m.Torn {
+		return txn.Queued{UniqKey: m.UniqKey(), Torn: true, Offset: m.QueueOffset, At: time.UnixMilli(m.StoredAt)}
+	}
+
 	id := m.Properties.Get(propTxID)
 
 	return txn.Queued{

@@ -11,8 +11,9 @@ import (
 
 // indexResult is the result of a search for one message in a broker's index.
 type indexResult struct {
-	offsets  []int64   // of the copies in the queue, sorted
-	loggedAt time.Time // of the newest copy in the log; zero: none was found
+	offsets  []int64   // of the whole copies in the queue, sorted
+	torn     int       // copies that lack properties
+	loggedAt time.Time // of the newest whole copy in the log; zero: none was found
 	garbled  bool      // the index is damaged, so it may hide copies
 }
 
@@ -36,6 +37,10 @@ func (ix *Index) findInIndex(
 	for i := range indexed {
 		m := &indexed[i]
 		if int(m.QueueID) != q.ID { // the message has left a removed queue, or somebody has sent it again
+			continue
+		}
+		if m.Torn {
+			found.torn++
 			continue
 		}
 
@@ -82,7 +87,7 @@ func (ix *Index) Locate(ctx context.Context, topic string, q txn.Queue, uniqKey 
 	return txn.Located{InQueue: len(found.offsets) > 0, LoggedAt: found.loggedAt}, nil
 }
 
-// CommittedHalves returns when each half message was sent whose commit the
+// CommittedHalves returns when each half message was sent whose whole commit the
 // index shows with m's UNIQ_KEY in m's queue; see delivery.Index.
 func (ix *Index) CommittedHalves(ctx context.Context, m txn.Message) (sentAt []time.Time, err error) {
 	indexed, err := ix.remote.Reader().QueryByUniqKey(ctx, m.Queue.Broker, m.Topic, m.UniqKey, time.Time{}, time.Time{})
@@ -91,7 +96,7 @@ func (ix *Index) CommittedHalves(ctx context.Context, m txn.Message) (sentAt []t
 	}
 
 	for _, found := range indexed {
-		if int(found.QueueID) == m.Queue.ID && found.Properties.Get(remoting.PropPrepared) != "" {
+		if int(found.QueueID) == m.Queue.ID && !found.Torn && found.Properties.Get(remoting.PropPrepared) != "" {
 			sentAt = append(sentAt, time.UnixMilli(found.BornAt))
 		}
 	}

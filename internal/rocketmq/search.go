@@ -62,7 +62,7 @@ type search struct {
 
 // wanted is a message that callers ask for.
 type wanted struct {
-	copies  int
+	copies  txn.Copies
 	from    int64  // first offset of the range to search
 	to      int64  // end of that range, exclusive
 	gaps    []span // parts of the range that were not read yet
@@ -105,10 +105,10 @@ func (w *wanted) extend(from, to int64) {
 // countInQueue counts the copies of a message in the part of its queue that the
 // index may not know. It reads a long part in the background: the error then
 // has txn.ReasonSearching, and the next call continues.
-func (ix *Index) countInQueue(ctx context.Context, m txn.Message, since time.Time, indexed bool) (int, error) {
+func (ix *Index) countInQueue(ctx context.Context, m txn.Message, since time.Time, indexed bool) (txn.Copies, error) {
 	in, err := ix.unindexedSpan(ctx, m, since, indexed)
 	if err != nil || in.from >= in.to {
-		return 0, err
+		return txn.Copies{}, err
 	}
 
 	return ix.searchFor(queueKey{m.Topic, m.Queue}).countCopies(ctx, ix, m.UniqKey, in)
@@ -226,7 +226,7 @@ func (s *search) dropExpired() {
 // countCopies returns the number of copies of a message in a part of the queue. It
 // waits until the search has run for searchWaitTimeout. So further questions join
 // a long search at once, and share its pass through the queue.
-func (s *search) countCopies(ctx context.Context, ix *Index, uniqKey string, in span) (int, error) {
+func (s *search) countCopies(ctx context.Context, ix *Index, uniqKey string, in span) (txn.Copies, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -247,10 +247,10 @@ func (s *search) countCopies(ctx context.Context, ix *Index, uniqKey string, in 
 	for tried := false; len(w.gaps) > 0; tried = true {
 		if !s.running {
 			if tried && s.err != nil {
-				return 0, s.err
+				return txn.Copies{}, s.err
 			}
 			if !ix.startSearch(s) {
-				return 0, context.Canceled
+				return txn.Copies{}, context.Canceled
 			}
 		}
 
@@ -263,7 +263,7 @@ func (s *search) countCopies(ctx context.Context, ix *Index, uniqKey string, in 
 		s.mu.Lock()
 
 		if ctx.Err() != nil && len(w.gaps) > 0 {
-			return 0, &txn.SendError{
+			return txn.Copies{}, &txn.SendError{
 				Outcome: txn.Unsent,
 				Reason:  txn.ReasonSearching,
 				Detail:  "the service is searching the queue for an earlier attempt",
@@ -348,8 +348,12 @@ func (s *search) recordPart(part span, found []txn.Queued, err error) {
 		s.running = false
 	} else {
 		for _, at := range found {
-			if w := s.wanted[at.UniqKey]; w != nil && w.isUnread(at.Offset) {
-				w.copies++
+			switch w := s.wanted[at.UniqKey]; {
+			case w == nil || !w.isUnread(at.Offset):
+			case at.Torn:
+				w.copies.Torn++
+			default:
+				w.copies.Whole++
 			}
 		}
 		for _, w := range s.wanted {

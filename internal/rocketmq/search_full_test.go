@@ -42,8 +42,9 @@ func TestLongQueue(t *testing.T) {
 
 	start := time.Now()
 	for range 50 {
-		if n, err := c.Visible(t.Context(), message(remoting.UniqKey()), -1, since, true); n != 0 || err != nil {
-			t.Fatalf("by the index: got %d, %v, want 0", n, err)
+		n, err := c.Visible(t.Context(), message(remoting.UniqKey()), -1, since, true)
+		if n.Whole != 0 || err != nil {
+			t.Fatalf("by the index: got %d, %v, want 0", n.Whole, err)
 		}
 	}
 	t.Logf("by the index: %s for 50 messages", time.Since(start))
@@ -61,8 +62,8 @@ func TestLongQueue(t *testing.T) {
 			case txn.ReasonOf(err) == txn.ReasonSearching:
 			case err != nil:
 				t.Fatal(err)
-			case n != copies:
-				t.Fatalf("%s: got %d copies, want %d", id, n, copies)
+			case n.Whole != copies:
+				t.Fatalf("%s: got %d copies, want %d", id, n.Whole, copies)
 			default:
 				delete(want, id)
 			}
@@ -78,8 +79,8 @@ func TestLongQueue(t *testing.T) {
 	again := f.fill(1)[0]
 	await.Success(t, time.Minute, func() error {
 		n, err := c.countInQueue(t.Context(), message(again), since, false)
-		if err == nil && n != 1 {
-			t.Errorf("a message that came later: got %d copies, want 1", n)
+		if err == nil && n.Whole != 1 {
+			t.Errorf("a message that came later: got %d copies, want 1", n.Whole)
 		}
 		return err
 	})

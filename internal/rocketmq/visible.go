@@ -93,27 +93,30 @@ func (ix *Index) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
 // its recovery begins (IndexService.load, CommitLog.recoverAbnormally,
 // messageIndexSafe). So Visible also reads the part of the queue from before
 // the broker's start, or the whole queue if the index may not work.
-func (ix *Index) Visible(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error) {
+func (ix *Index) Visible(
+	ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool,
+) (txn.Copies, error) {
 	copies, err := ix.countVisible(ctx, m, first, since, indexed)
 	if txn.ReasonOf(err) == txn.ReasonSearching {
-		return 0, err
+		return txn.Copies{}, err
 	}
 	return copies, queryError(err, "checking whether the message is visible")
 }
 
 func (ix *Index) countVisible(
 	ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool,
-) (int, error) {
+) (txn.Copies, error) {
 	found, err := ix.findInIndex(ctx, m.Topic, m.Queue, m.UniqKey, since)
-	if err != nil || len(found.offsets) > 0 {
-		return len(found.offsets), err
+	inIndex := txn.Copies{Whole: len(found.offsets), Torn: found.torn}
+	if err != nil || inIndex.Whole > 0 {
+		return inIndex, err
 	}
 
 	indexed = indexed && !found.garbled
 	if indexed {
 		complete, err := ix.indexIsComplete(ctx, m, first, since)
 		if err != nil || complete {
-			return 0, err
+			return inIndex, err
 		}
 	}
 
@@ -122,9 +125,10 @@ func (ix *Index) countVisible(
 		ix.log.WarnContext(ctx,
 			"failed to search the queue for a message that the index may lack; a duplicate is possible",
 			"id", m.TxID, "message_id", m.UniqKey, "group", recoveryGroup, "error", err)
-		return 0, nil
+		return inIndex, nil
 	}
 
+	copies.Torn = max(copies.Torn, inIndex.Torn) // both may have found the same copy
 	return copies, err
 }
 

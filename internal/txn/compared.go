@@ -42,6 +42,17 @@ type Queued struct {
 	At            time.Time // by the broker's clock
 	Kind          string
 	Own           bool // the message belongs to a transaction of this service's producer group
+	// Torn says that the copy lacks properties. It has no TxID then, because it
+	// does not count as the message of a transaction.
+	Torn bool
+}
+
+// Copies counts the copies of a message in its queue.
+type Copies struct {
+	Whole int
+	// Torn copies lack properties, because the broker died while it wrote them.
+	// A group that filters by tag may never get them, so they deliver nothing.
+	Torn int
 }
 
 // Located says where a broker has a message.

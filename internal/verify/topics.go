@@ -224,7 +224,7 @@ func (t *topicReader) seek(starts []queueStart) {
 	}
 }
 
-// read calls handle for all messages up to the current ends of the queues, in
+// read calls handle for all whole messages up to the current ends of the queues, in
 // the order of each queue, and never for two at once. The next call continues
 // there. If a queue cannot be read until ctx ends, the error names it, and read
 // still reads the others.
@@ -299,7 +299,8 @@ func (t *topicReader) pull(ctx context.Context, k queueKey, q *queueProgress, ha
 		}
 
 		for i := range result.Messages {
-			if m := &result.Messages[i]; m.QueueOffset >= q.next {
+			// A torn copy lacks properties, so consumers that filter by tag may not get it.
+			if m := &result.Messages[i]; m.QueueOffset >= q.next && !m.Torn {
 				handle(messageOf(k.broker, m))
 				q.next = m.QueueOffset + 1
 			}

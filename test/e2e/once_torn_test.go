@@ -4,10 +4,12 @@ package e2e
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -43,7 +45,7 @@ func TestOnceWhenMessageIsTorn(t *testing.T) {
 	})
 
 	stack.Broker(0).Kill()
-	tear(t, filepath.Join(stack.Dir(), "rocketmq", devstack.BrokerName(0), "store"), copies[0])
+	tear(t, filepath.Join(stack.Dir(), "rocketmq", devstack.BrokerName(0), "store"), copies[0], "")
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -54,10 +56,58 @@ func TestOnceWhenMessageIsTorn(t *testing.T) {
 	}
 }
 
+// TestNothingLostWhenMessageIsTorn: a broker without checksums keeps a copy that
+// has its id, and lacks its last properties. The service sends a whole copy,
+// whether or not the row says that the message is delivered.
+func TestNothingLostWhenMessageIsTorn(t *testing.T) {
+	t.Parallel()
+	e, stack := servicetest.NewPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{
+		"enabledAppendPropCRC": "false", "forceVerifyPropCRC": "false",
+	}})
+
+	s := e.Start().Ready()
+	s.MustPost("/v1/orders", servicetest.Order("delivered", "k"), http.StatusCreated)
+	e.CheckOrders(servicetest.RecoverLimit)
+	s.Stop()
+
+	dying := e.Start("TXSVC_FAILPOINT=end-answered@1").Ready()
+	postOrders(dying, "unconfirmed-", 1)
+	dying.AwaitDeath()
+
+	originals := []remoting.Message{e.AwaitOneMessage("delivered"), e.AwaitOneMessage("unconfirmed-0")}
+	stack.Broker(0).Kill()
+	for _, m := range originals {
+		tear(t, filepath.Join(stack.Dir(), "rocketmq", devstack.BrokerName(0), "store"), m, "TAGS")
+	}
+	if err := stack.Broker(0).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	s = e.Start().Ready()
+	await.Success(t, 2*time.Minute, func() error {
+		byID, err := messagesByID(e)
+		if err != nil {
+			return err
+		}
+
+		for _, original := range originals {
+			var tags []string
+			for _, m := range byID[original.UniqKey()] {
+				tags = append(tags, m.Properties.Get("TAGS"))
+			}
+			if want := []string{"", original.Properties.Get("TAGS")}; !slices.Equal(tags, want) {
+				return fmt.Errorf("%s: got copies with the tags %q, want %q", original.Properties.Get("TX_ID"), tags, want)
+			}
+		}
+		return nil
+	})
+	s.AwaitMetric("txsvc_duplicates_suspected_total", 1)
+}
+
 // tear leaves the store as if the broker had died before it wrote the
-// properties of m. It removes the files that the broker derives from its log,
-// because they would not know m yet.
-func tear(t *testing.T, store string, m remoting.Message) {
+// properties of m, from the named one on; "" names the first. It removes the
+// files that the broker derives from its log, because they would not know m yet.
+func tear(t *testing.T, store string, m remoting.Message, from string) {
 	t.Helper()
 	path := filepath.Join(store, "commitlog", "00000000000000000000")
 	log, err := os.ReadFile(path)
@@ -69,7 +119,8 @@ func tear(t *testing.T, store string, m remoting.Message) {
 	if !found {
 		t.Fatalf("no message of %s is at %d", m.Topic, m.CommitLogOffset)
 	}
-	clear(rest[2:]) // two bytes hold the length of the properties
+	properties := rest[2:][:binary.BigEndian.Uint16(rest)]
+	clear(properties[bytes.Index(properties, []byte(from)):])
 	if err := os.WriteFile(path, log, 0o600); err != nil {
 		t.Fatal(err)
 	}

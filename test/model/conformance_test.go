@@ -126,8 +126,8 @@ func (s subject) wantCopies(name string, m txn.Message, first int64, want int) {
 		s.t.Fatal(err)
 	}
 
-	if got, err := s.Visible(context.Background(), m, first, s.since, true); got != want || err != nil {
-		s.t.Errorf("%s: got %d copies, %v, want %d", name, got, err, want)
+	if got, err := s.Visible(context.Background(), m, first, s.since, true); got.Whole != want || err != nil {
+		s.t.Errorf("%s: got %d copies, %v, want %d", name, got.Whole, err, want)
 	}
 }
 

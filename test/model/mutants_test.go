@@ -270,9 +270,11 @@ func (expired) Indexed(string) bool { return true }
 // blind reports every message as not visible.
 type blind struct{ brokers }
 
-func (b blind) Visible(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error) {
+func (b blind) Visible(
+	ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool,
+) (txn.Copies, error) {
 	_, err := b.brokers.Visible(ctx, m, first, since, indexed)
-	return 0, err
+	return txn.Copies{}, err
 }
 
 // hasty treats a missing reply as "not sent".

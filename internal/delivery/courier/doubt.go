@@ -29,12 +29,12 @@ func (d *Courier) Reopen(ctx context.Context, m txn.Message, h txn.Half) (shown 
 	}
 
 	claim := txn.Claim{Message: m, First: txn.NoHalf, CreatedAt: h.StoredAt}
-	n, err := d.countCopies(ctx, claim, d.evidence.Indexed(h.Broker))
+	copies, err := d.countCopies(ctx, claim, d.evidence.Indexed(h.Broker))
 	if txn.ReasonOf(err) == txn.ReasonSearching { // a later check-back gets the result
 		return false, nil
 	}
-	if n > 0 || err != nil {
-		return n > 0, err
+	if copies.Whole > 0 || err != nil {
+		return copies.Whole > 0, err
 	}
 
 	d.log.WarnContext(ctx, "the broker sent a check-back for a delivered message that is missing from its queue; "+
@@ -110,16 +110,20 @@ func (d *Courier) find(ctx context.Context, o *Outcome, by string, indexed bool)
 		return
 	}
 
-	n, err := d.countCopies(ctx, c, indexed)
+	copies, err := d.countCopies(ctx, c, indexed)
 	switch {
 	case txn.ReasonOf(err) == txn.ReasonSearching:
 		o.postpone(d.timing.SearchPause(), err)
 	case err != nil:
 		d.handleFailure(ctx, c, by, err)
 		o.postpone(0, err)
-	case n > 0:
-		d.markFound(ctx, c, by, n)
+	case copies.Whole > 0:
+		d.markFound(ctx, c, by, copies.Whole)
 		o.Result = Found
+	case copies.Torn > 0:
+		d.metrics.DuplicatesSuspected.Inc()
+		d.log.WarnContext(ctx, "the broker has only a torn copy of a message; sending it again, with the same id",
+			"id", c.Message.TxID, "message_id", c.Message.UniqKey)
 	}
 }
 
@@ -162,7 +166,7 @@ func (d *Courier) markFound(ctx context.Context, c txn.Claim, by string, n int) 
 }
 
 // countCopies counts the visible copies of a claim's message.
-func (d *Courier) countCopies(ctx context.Context, c txn.Claim, indexed bool) (int, error) {
+func (d *Courier) countCopies(ctx context.Context, c txn.Claim, indexed bool) (txn.Copies, error) {
 	return d.index.Visible(ctx, c.Message, c.First, c.CreatedAt.Add(-txn.ClockSkew), indexed)
 }
 

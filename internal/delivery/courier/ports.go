@@ -76,7 +76,7 @@ type Index interface {
 	// broker's index is complete, and is used; otherwise the queue is read.
 	// Reading can take several calls. Until it is finished, the error has
 	// txn.ReasonSearching.
-	Visible(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error)
+	Visible(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (txn.Copies, error)
 }
 
 // Router knows which queues exist, and replaces removed ones.

@@ -66,7 +66,7 @@ func (d *Courier) RecountDue(ctx context.Context) {
 		}
 
 		counting, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
-		n, err := d.countCopies(counting, c, d.evidence.Indexed(c.Half.Broker))
+		copies, err := d.countCopies(counting, c, d.evidence.Indexed(c.Half.Broker))
 		cancel()
 
 		switch {
@@ -76,7 +76,7 @@ func (d *Courier) RecountDue(ctx context.Context) {
 			d.log.WarnContext(ctx, "failed to count the copies of a message that was delivered late",
 				"id", c.Message.TxID, "error", err)
 		default:
-			d.reportCopies(ctx, c, n)
+			d.reportCopies(ctx, c, copies.Whole)
 		}
 	}
 }

@@ -22,12 +22,12 @@ func (d *Courier) reroute(ctx context.Context, c txn.Claim, by string) bool {
 		return false
 	}
 
-	copies := 0
+	var copies txn.Copies
 	retired := d.availability.IsRetired(m.Queue.Broker)
 	if err == nil && !c.Outbox && d.index != nil {
 		copies, err = d.countCopies(ctx, c, d.evidence.Indexed(c.Half.Broker))
 	}
-	if copies > 0 && retired { // the broker is back, and consumers can read the message there
+	if copies.Whole > 0 && retired { // the broker is back, and consumers can read the message there
 		return false
 	}
 
@@ -53,10 +53,10 @@ func (d *Courier) reroute(ctx context.Context, c txn.Claim, by string) bool {
 		"id", m.TxID, "topic", m.Topic, "from", m.Queue.String(), "to", route.Queue.String(), "reason", route.Reason)
 
 	switch {
-	case copies > 0: // it is unknown whether consumers read the message before its queue was removed
-		d.metrics.DuplicatesSuspected.Add(float64(copies))
+	case copies.Whole > 0: // it is unknown whether consumers read the message before its queue was removed
+		d.metrics.DuplicatesSuspected.Add(float64(copies.Whole))
 		d.log.ErrorContext(ctx, "the message is also in the queue that was removed; consumers may have read it there",
-			"id", m.TxID, "message_id", m.UniqKey, "copies", copies)
+			"id", m.TxID, "message_id", m.UniqKey, "copies", copies.Whole)
 	case !c.Outbox:
 		d.RollBack(ctx, c.Half)
 	}

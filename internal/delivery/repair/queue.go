@@ -156,7 +156,7 @@ func (q *queueScan) forget() {
 }
 
 func (q *queueScan) add(c *comparison, m txn.Queued) {
-	if m.TxID == "" { // another program has sent it
+	if m.TxID == "" { // another program has sent it, or it is torn
 		return
 	}
 

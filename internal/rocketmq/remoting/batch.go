@@ -108,7 +108,7 @@ func (b *BatchRequest) check() error {
 // Size returns how many bytes the message takes in a batch.
 func (m *BatchMessage) Size() int { return batchMessageOverhead + len(m.Body) + m.propertiesSize() }
 
-// propertiesSize includes the message id, which is sent as the last property.
+// propertiesSize includes the message id, which is sent as a property.
 func (m *BatchMessage) propertiesSize() int {
 	size := len(PropUniqKey) + len(m.UniqKey) + 2
 	for _, p := range m.Properties {
@@ -118,7 +118,8 @@ func (m *BatchMessage) propertiesSize() int {
 }
 
 // encode writes the messages in the format of MessageDecoder.encodeMessages.
-// The broker fills in the magic number and the checksum.
+// The broker fills in the magic number and the checksum. It keeps the order of
+// the properties, so the id comes first: an inbox then recognizes a torn copy.
 func (b *BatchRequest) encode() []byte {
 	size := 0
 	for i := range b.Messages {
@@ -134,8 +135,8 @@ func (b *BatchRequest) encode() []byte {
 		w.buf = binary.BigEndian.AppendUint32(w.buf, uint32(len(m.Body)))
 		w.buf = append(w.buf, m.Body...)
 		w.buf = binary.BigEndian.AppendUint16(w.buf, uint16(m.propertiesSize()))
-		w.buf = m.Properties.appendTo(w.buf)
 		w.buf = Properties{{PropUniqKey, m.UniqKey}}.appendTo(w.buf)
+		w.buf = m.Properties.appendTo(w.buf)
 	}
 
 	return w.buf

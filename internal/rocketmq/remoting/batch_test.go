@@ -30,7 +30,7 @@ func assertBatch(t *testing.T, want []BatchMessage, got []Message) {
 	t.Helper()
 	for i, w := range want {
 		g := got[i]
-		properties := slices.Concat(w.Properties, Properties{{PropUniqKey, w.UniqKey}})
+		properties := slices.Concat(Properties{{PropUniqKey, w.UniqKey}}, w.Properties)
 		if !bytes.Equal(g.Body, w.Body) || g.Flag != w.Flag || !slices.Equal(g.Properties, properties) {
 			t.Errorf("message %d: got %q, flag %d, %q; want %q, %d, %q",
 				i, g.Body, g.Flag, g.Properties, w.Body, w.Flag, properties)

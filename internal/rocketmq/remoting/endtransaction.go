@@ -109,6 +109,9 @@ func confirmHalf(ctx context.Context, conn *conn, e *EndRequest) error {
 	if !sameMessage || m.Properties.Get(PropPrepared) == "" {
 		return fmt.Errorf("%w: another message is there", ErrNoMessage)
 	}
+	if m.Torn { // its commit would look whole, and lack properties
+		return fmt.Errorf("%w: the half message is torn", ErrNoMessage)
+	}
 
 	return nil
 }

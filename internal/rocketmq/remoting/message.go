@@ -50,6 +50,9 @@ type Message struct {
 	Body            []byte
 	// Compressed means that Body is still compressed, because the method is not zlib.
 	Compressed bool
+	// Torn means that the broker died while it wrote the properties, so some are
+	// missing. Consumers that filter by tag may never get such a copy.
+	Torn bool
 }
 
 // UniqKey returns the message id that the producer chose.
@@ -118,13 +121,26 @@ func decodeMessage(b []byte) (Message, int, error) {
 		topicLen = topicLen<<8 | int(in.u8())
 	}
 	m.Topic = string(in.take(topicLen))
-	m.Properties = ParseProperties(string(in.take(int(in.u16()))))
+
+	properties := in.take(int(in.u16()))
+	m.Properties = ParseProperties(string(properties))
+	m.Torn = isTorn(properties)
 
 	if in.bad {
 		return Message{}, 0, fmt.Errorf("%w: cut short", ErrMessage)
 	}
 
 	return m, size, m.inflate()
+}
+
+// unwrittenSector is what a power cut leaves of a sector of the broker's log.
+var unwrittenSector [512]byte
+
+// isTorn reports whether a part of the stored properties was never written. The
+// broker's log begins as zeros. A missing last separator proves nothing, because
+// some brokers leave it out, and neither does a zero within a value.
+func isTorn(properties []byte) bool {
+	return bytes.HasSuffix(properties, []byte{0}) || bytes.Contains(properties, unwrittenSector[:])
 }
 
 // inflate decompresses a body that zlib has compressed.

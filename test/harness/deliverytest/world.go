@@ -44,7 +44,8 @@ type World struct {
 	Foreign, Held, LeaseLost              bool
 	Rerouted                              bool // the row has left its queue since Decide
 	Resolution                            txn.Resolution
-	DueSizes                              []int // sizes of the next results of ClaimDue
+	RowTag                                string // of the row that Decide returns
+	DueSizes                              []int  // sizes of the next results of ClaimDue
 	OutboxRows                            []txn.Claim
 	Keys                                  map[string][]txn.Claim // by shard key
 	AreKeysStuck                          bool                   // their heads are late, and not due
@@ -161,7 +162,10 @@ func (w *World) OwnHalf(context.Context, string, string) (bool, error) { return 
 func (w *World) Decide(_ context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error) {
 	w.Record("decide %s for %s", h.UniqKey, m.TxID)
 
-	t := &txn.Transaction{ID: m.TxID, Topic: "t", Route: txn.Route{Queue: txn.Queue{Broker: "a", ID: 1}}}
+	t := &txn.Transaction{
+		ID: m.TxID, Kind: m.Kind, Topic: "t", Tag: w.RowTag,
+		Route: txn.Route{Queue: txn.Queue{Broker: "a", ID: 1}},
+	}
 	if w.Resolution == txn.ResolutionDelivered {
 		t.Delivery = txn.DeliveryDelivered
 	}
@@ -387,14 +391,14 @@ func (w *World) answer(ids []string, writeBefore time.Time) (err error) {
 func (w *World) Size(m *txn.Message) int { return max(w.Sizes[m.TxID], 100) }
 
 // Visible implements courier.Index.
-func (w *World) Visible(_ context.Context, m txn.Message, _ int64, _ time.Time, _ bool) (int, error) {
+func (w *World) Visible(_ context.Context, m txn.Message, _ int64, _ time.Time, _ bool) (txn.Copies, error) {
 	w.Record("look for %s", m.TxID)
 	time.Sleep(w.SearchTime)
 
 	if m.TxID == w.UnsureID {
-		return 0, ErrSearching
+		return txn.Copies{}, ErrSearching
 	}
-	return w.Copies[m.TxID], w.FindErr
+	return txn.Copies{Whole: w.Copies[m.TxID]}, w.FindErr
 }
 
 // CommittedHalves implements delivery.Index.

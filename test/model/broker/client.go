@@ -323,7 +323,9 @@ func (*Client) Size(m *txn.Message) int { return len(m.Body) + 100 }
 // Visible counts the copies of a message; see delivery. Messages in the index
 // are certainly there. If the index may have a hole, because it does not know
 // the half message either, or if it may be off, Visible also reads the queue.
-func (c *Client) Visible(ctx context.Context, m txn.Message, first int64, _ time.Time, indexed bool) (int, error) {
+func (c *Client) Visible(
+	ctx context.Context, m txn.Message, first int64, _ time.Time, indexed bool,
+) (txn.Copies, error) {
 	a, err := c.query(ctx, m.Queue.Broker, "visible", m.TxID, func(b *broker) (answer, error) {
 		now := time.Now()
 		inIndex := 0
@@ -356,7 +358,7 @@ func (c *Client) Visible(ctx context.Context, m txn.Message, first int64, _ time
 		c.w.Trace(c.life.Name, "Visible %s %s (by the index: %t): %d, %v", m.TxID, m.UniqKey, indexed, a.count, err)
 	}
 
-	return a.count, err
+	return txn.Copies{Whole: a.count}, err
 }
 
 // Probe returns when the broker has answered a request that was sent after the
