@@ -53,8 +53,7 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 	case err == nil && h.Consumed && m.TxID != "":
 		// The sender of a copy may have given it a new UNIQ_KEY, so the copy is no
 		// sign of another service in the producer group.
-		cb.log.WarnContext(ctx, "ignoring a half message that somebody has passed on, because no row names it",
-			"id", m.TxID, "message_id", h.UniqKey, "topic", m.Topic, "advice", txn.PassedOnAdvice)
+		answer, err = cb.decideWithNewID(ctx, m, h)
 	case err == nil:
 		cb.ignoreForeign(ctx, m, h)
 		return

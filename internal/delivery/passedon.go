@@ -44,6 +44,56 @@ func (cb *checkbacks) isPassedOn(ctx context.Context, m txn.Message, h txn.Half,
 	return len(sentAt) > 0 && !slices.ContainsFunc(sentAt, h.StoredAt.Equal)
 }
 
+// decideWithNewID returns the answer for a passed-on message whose UNIQ_KEY no
+// row names. Without proof of a commit, it leaves the check-back unanswered,
+// because the transaction may still commit, or belong to another database.
+func (cb *checkbacks) decideWithNewID(ctx context.Context, m txn.Message, h txn.Half) (answer string, err error) {
+	_, t, err := cb.store.Decide(ctx, m, h) // a passed-on message gets no fence
+	if err != nil {
+		return "unknown", err
+	}
+
+	// An operator can give the message of a committed transaction up.
+	if t != nil && t.State == txn.StateCommitted && t.Delivery != txn.DeliveryNone {
+		switch isCommitted, err := cb.comesFromCommit(ctx, m, t); {
+		case err != nil:
+			return "unknown", err
+		case isCommitted:
+			return answerPassedOn, nil
+		}
+	}
+
+	cb.log.WarnContext(ctx, "ignoring a half message that somebody has passed on, because no row proves its commit",
+		"id", m.TxID, "message_id", h.UniqKey, "topic", m.Topic, "advice", txn.PassedOnAdvice)
+	return "unknown", nil
+}
+
+// comesFromCommit reports whether m was made from the message of the committed
+// transaction t. A refused attempt has the same TX_ID, so the content decides.
+// If the sender has changed the content, no attempt may have had other content
+// than the committed one.
+func (cb *checkbacks) comesFromCommit(ctx context.Context, m txn.Message, t *txn.Transaction) (bool, error) {
+	body, err := cb.store.Payload(ctx, t.ID)
+	if err != nil {
+		return false, err
+	}
+
+	committed := t.Message()
+	committed.Body = body
+	if m.HasContentOf(committed) {
+		return true, nil
+	}
+
+	attempts, err := cb.index.Attempts(ctx, t.ID)
+	if err != nil {
+		return false, err
+	}
+
+	isIndexed := slices.ContainsFunc(attempts, func(half txn.Message) bool { return half.UniqKey == t.MessageID })
+	hasRival := slices.ContainsFunc(attempts, func(half txn.Message) bool { return !half.HasContentOf(committed) })
+	return isIndexed && !hasRival, nil
+}
+
 // letThrough commits a half message that was passed on, unless the answer to an
 // earlier check-back has done so. If the index does not answer, a copy is better
 // than a loss.

@@ -100,15 +100,49 @@ func TestPassedOnWithoutIndex(t *testing.T) {
 	w.Want(t, "decide half for 1", "commit half")
 }
 
-// A copy with a new UNIQ_KEY is neither committed nor blamed on another service.
+// A copy with a new UNIQ_KEY is committed if it comes from the committed message.
+// It is never blamed on another service.
 func TestPassedOnWithAnotherID(t *testing.T) {
-	w := &world{Foreign: true}
-	s := setup(w)
+	type halves = []txn.Message
+	original := txn.Message{UniqKey: "original", Body: []byte("paid")}
+	retried := txn.Message{UniqKey: "retried", Body: []byte("paid")}
+	refused := txn.Message{UniqKey: "refused", Body: []byte("free")}
+	tagged := txn.Message{UniqKey: "refused", Body: []byte("paid"), Tag: "gift"}
 
-	s.Checkback(t.Context(), txn.Message{TxID: "1", Topic: "t"}, txn.Half{UniqKey: "new", Broker: "a", Consumed: true})
-	w.Want(t, "event checkback of 1: unknown")
-	if s.checkbacks.hasForeign() {
-		t.Error("the service reports another service in its producer group")
+	const visible, ignored = "commit new", "event checkback of 1: unknown"
+
+	for name, tc := range map[string]struct {
+		state     txn.State
+		body, tag string
+		attempts  halves
+		want      string
+	}{
+		"unchanged, without an index":         {txn.StateCommitted, "paid", "", nil, visible},
+		"unchanged, beside a refused attempt": {txn.StateCommitted, "paid", "", halves{refused, original}, visible},
+		"changed":                             {txn.StateCommitted, "sent", "next", halves{retried, original}, visible},
+		"changed, without an index":           {txn.StateCommitted, "sent", "", nil, ignored},
+		"changed, with a hole in the index":   {txn.StateCommitted, "sent", "", halves{retried}, ignored},
+		"of a refused attempt":                {txn.StateCommitted, "free", "", halves{refused, original}, ignored},
+		"of an attempt with another tag":      {txn.StateCommitted, "paid", "gift", halves{tagged, original}, ignored},
+		"rolled back":                         {txn.StateRolledBack, "paid", "", halves{original}, ignored},
+		"prepared":                            {txn.StatePrepared, "paid", "", halves{original}, ignored},
+		"not yet durable":                     {txn.StateUnknown, "paid", "", halves{original}, ignored},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := &world{
+				Foreign: true, Resolution: txn.ResolutionDelivered,
+				RowState: tc.state, RowBody: "paid", AttemptHalves: tc.attempts,
+			}
+			s := setup(w)
+
+			m := txn.Message{TxID: "1", Topic: "next", Tag: tc.tag, Body: []byte(tc.body)}
+			s.Checkback(t.Context(), m, txn.Half{UniqKey: "new", Broker: "a", Consumed: true})
+
+			w.Want(t, "decide new for 1", tc.want)
+			if s.checkbacks.hasForeign() {
+				t.Error("the service reports another service in its producer group")
+			}
+		})
 	}
 }
 

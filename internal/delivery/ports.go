@@ -70,6 +70,8 @@ type Store interface {
 	// Decide returns how a half message has to end. If no attempt with its id
 	// was decided, it puts a fence on the half message first.
 	Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error)
+	// Payload returns the body of the transaction's message; nil: it is not kept.
+	Payload(ctx context.Context, id string) ([]byte, error)
 	// AskSoon makes a prepared transaction due now, unless its participant was
 	// never asked, or was asked just now.
 	AskSoon(ctx context.Context, id string) error
@@ -124,6 +126,10 @@ type Index interface {
 	// index shows with m's UNIQ_KEY in m's queue. The broker's copies of a half
 	// message and its commit keep that time, and a new send does not.
 	CommittedHalves(ctx context.Context, m txn.Message) (sentAt []time.Time, err error)
+	// Attempts returns the half messages with this TX_ID that any broker's index
+	// shows, except those that a consumer has passed on. It returns none if the
+	// id is not among their keys, or if the list would be incomplete.
+	Attempts(ctx context.Context, id string) ([]txn.Message, error)
 }
 
 // Router knows the queues of topics, and picks among them.

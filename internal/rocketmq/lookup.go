@@ -103,3 +103,27 @@ func (ix *Index) CommittedHalves(ctx context.Context, m txn.Message) (sentAt []t
 
 	return sentAt, nil
 }
+
+// Attempts returns the half messages of all attempts with a transaction's id; see
+// delivery.Index.
+func (ix *Index) Attempts(ctx context.Context, id string) (halves []txn.Message, err error) {
+	for _, broker := range ix.Brokers() {
+		indexed, err := ix.remote.Reader().QueryByKey(ctx, broker, ix.halfTopicOf(broker), id)
+		if err != nil {
+			return nil, queryError(err, "looking for the half messages of a transaction in the index")
+		}
+		if len(indexed) >= remoting.MaxByKey { // the broker may have left some out
+			return nil, nil
+		}
+
+		for i := range indexed {
+			half := &indexed[i]
+			isPassedOn := half.Properties.Get(propMaxOffset) != ""
+			if half.Properties.Get(propTxID) == id && !isPassedOn {
+				halves = append(halves, fromStoredHalf(broker, half))
+			}
+		}
+	}
+
+	return halves, nil
+}

@@ -5,7 +5,9 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -100,37 +102,7 @@ func TestAtomicWhenUndecidedHalfIsSentAgain(t *testing.T) {
 	}
 	orphan := halvesSince(e, before)[0]
 
-	// This client joins the producer group, but takes no check-backs.
-	program, err := remoting.New(remoting.Config{
-		Nameservers: e.Nameservers, Group: e.Group,
-		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := program.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := program.RefreshRoute(t.Context(), e.Topic); err != nil {
-		t.Fatal(err)
-	}
-
-	_, err = program.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
-		Topic:   e.Topic,
-		UniqKey: orphan.UniqKey(),
-		Half:    true,
-		Body:    orphan.Body,
-		Properties: remoting.Properties{
-			{Name: "TX_ID", Value: "order-1"},
-			{Name: "TX_KIND", Value: orphan.Properties.Get("TX_KIND")},
-			{Name: "MIN_OFFSET", Value: "0"},
-			{Name: "MAX_OFFSET", Value: "1"},
-			{Name: "CONSUME_START_TIME", Value: "1"},
-		},
-	})
-	if err := errors.Join(err, program.Close(t.Context())); err != nil {
-		t.Fatal(err)
-	}
+	passOn(e, e.Topic, orphan, orphan.UniqKey())
 
 	s := e.Start().Ready()
 	s.AwaitLog(txn.PassedOnAdvice, 1)
@@ -138,6 +110,79 @@ func TestAtomicWhenUndecidedHalfIsSentAgain(t *testing.T) {
 
 	if got := len(e.Visible()); got != 0 {
 		t.Errorf("got %d visible messages, want none", got)
+	}
+}
+
+// TestPassedOnWithANewID: copies with a new UNIQ_KEY appear if they come from a
+// committed message, also with another body. The half message of a request that
+// was refused stays invisible, although a later request with its id commits.
+func TestPassedOnWithANewID(t *testing.T) {
+	t.Parallel()
+	e := servicetest.NewImpatientEnv(t)
+	next := *e
+	next.Topic += "-next"
+	if err := e.MQ.Admin().CreateTopic(t.Context(), next.Topic, servicetest.Queues); err != nil {
+		t.Fatal(err)
+	}
+
+	before := countHalves(e)
+	leaveOrphan(e, "order-2")
+	if err := e.AwaitDispatch(t.Context(), "broker-a"); err != nil {
+		t.Fatal(err)
+	}
+	refused := halvesSince(e, before)[0]
+
+	s := e.Start().Ready()
+	postHalfMessage(t, e, s)
+	s.MustPost("/v1/orders", servicetest.Order("order-2", "another customer"), http.StatusCreated)
+
+	changed := e.AwaitOneMessage("order-1")
+	changed.Body = []byte("invoice")
+	changedID, unchangedID := remoting.UniqKey(), remoting.UniqKey()
+	passOn(e, next.Topic, refused, remoting.UniqKey())
+	passOn(e, next.Topic, changed, changedID)
+	passOn(e, next.Topic, e.AwaitOneMessage("order-2"), unchangedID)
+
+	s.AwaitLog("because no row proves its commit", 1)
+	if got := awaitMessages(&next, 2); len(got[changedID]) != 1 || len(got[unchangedID]) != 1 {
+		t.Errorf("got the messages %v, want %s and %s", slices.Collect(maps.Keys(got)), changedID, unchangedID)
+	}
+}
+
+// passOn sends a message to a topic like a program that has pulled it: as a half
+// message, and with the properties that its client has added.
+func passOn(e *servicetest.Env, topic string, m remoting.Message, uniqKey string) {
+	e.T.Helper()
+	ctx := e.T.Context()
+
+	// This client joins the producer group, but takes no check-backs.
+	program, err := remoting.New(remoting.Config{
+		Nameservers: e.Nameservers, Group: e.Group,
+		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
+	})
+	if err != nil {
+		e.T.Fatal(err)
+	}
+	if err := program.Start(ctx); err != nil {
+		e.T.Fatal(err)
+	}
+	if _, err := program.RefreshRoute(ctx, topic); err != nil {
+		e.T.Fatal(err)
+	}
+
+	properties := slices.DeleteFunc(slices.Clone(m.Properties), func(p remoting.Property) bool {
+		return slices.Contains([]string{"UNIQ_KEY", "TRAN_MSG", "PGROUP"}, p.Name) // the client sets these
+	})
+	properties = append(properties,
+		remoting.Property{Name: "MIN_OFFSET", Value: "0"},
+		remoting.Property{Name: "MAX_OFFSET", Value: "1"},
+		remoting.Property{Name: "CONSUME_START_TIME", Value: "1"})
+
+	_, err = program.Sender().Send(ctx, "broker-a", &remoting.SendRequest{
+		Topic: topic, UniqKey: uniqKey, Half: true, Body: m.Body, Properties: properties,
+	})
+	if err := errors.Join(err, program.Close(ctx)); err != nil {
+		e.T.Fatal(err)
 	}
 }
 

@@ -44,6 +44,28 @@ func (r Reader) QueryByUniqKey(
 		},
 	}
 
+	messages, err := r.query(ctx, broker, req)
+	return filterByUniqKey(messages, topic, uniqKey), err
+}
+
+// MaxByKey is the number of messages that a broker returns at most for a key
+// (maxMsgsNumBatch).
+const MaxByKey = 64
+
+// QueryByKey returns the newest messages, up to MaxByKey, that the broker's index
+// has under one of their KEYS. The index searches by hash, so the result may
+// include other messages.
+func (r Reader) QueryByKey(ctx context.Context, broker, topic, key string) ([]Message, error) {
+	return r.query(ctx, broker, &request{op: "query by key", code: codeQuery, header: fieldList{
+		{"beginTimestamp", "0"},
+		{"endTimestamp", strconv.FormatInt(math.MaxInt64, 10)},
+		{"key", key},
+		{"maxNum", strconv.Itoa(MaxByKey)},
+		{fieldTopic, topic},
+	}})
+}
+
+func (r Reader) query(ctx context.Context, broker string, req *request) ([]Message, error) {
 	reply, err := r.client.callBroker(ctx, broker, req)
 	if IsCode(err, CodeQueryNotFound) {
 		return nil, nil
@@ -54,10 +76,10 @@ func (r Reader) QueryByUniqKey(
 
 	messages, err := DecodeMessages(reply.Body)
 	if err != nil {
-		return nil, fmt.Errorf("query by message id: %w", err)
+		return nil, fmt.Errorf("%s: %w", req.op, err)
 	}
 
-	return filterByUniqKey(messages, topic, uniqKey), nil
+	return messages, nil
 }
 
 // fieldByUniqKey makes a query search for message ids instead of keys.

@@ -44,8 +44,10 @@ type World struct {
 	Foreign, Held, LeaseLost              bool
 	Rerouted                              bool // the row has left its queue since Decide
 	Resolution                            txn.Resolution
-	RowTag                                string // of the row that Decide returns
-	DueSizes                              []int  // sizes of the next results of ClaimDue
+	RowTag                                string    // of the row that Decide returns
+	RowState                              txn.State // of that row
+	RowBody                               string    // of that row
+	DueSizes                              []int     // sizes of the next results of ClaimDue
 	OutboxRows                            []txn.Claim
 	Keys                                  map[string][]txn.Claim // by shard key
 	AreKeysStuck                          bool                   // their heads are late, and not due
@@ -60,6 +62,7 @@ type World struct {
 	SendErrs             []error                   // results of the next sends and ends; nil: done
 	Copies               map[string]int            // by id
 	HalvesSentAt         map[txn.Queue][]time.Time // of the committed half messages in each queue
+	AttemptHalves        []txn.Message             // the result of Attempts
 	FindErr              error
 	UnsureID             string // the id of a message whose search is unfinished
 	SendTime, SearchTime time.Duration
@@ -163,7 +166,7 @@ func (w *World) Decide(_ context.Context, m txn.Message, h txn.Half) (txn.Resolu
 	w.Record("decide %s for %s", h.UniqKey, m.TxID)
 
 	t := &txn.Transaction{
-		ID: m.TxID, Kind: m.Kind, Topic: "t", Tag: w.RowTag,
+		ID: m.TxID, Kind: m.Kind, Topic: "t", Tag: w.RowTag, State: w.RowState, MessageID: "original",
 		Route: txn.Route{Queue: txn.Queue{Broker: "a", ID: 1}},
 	}
 	if w.Resolution == txn.ResolutionDelivered {
@@ -172,6 +175,9 @@ func (w *World) Decide(_ context.Context, m txn.Message, h txn.Half) (txn.Resolu
 
 	return w.Resolution, t, w.DecideErr
 }
+
+// Payload implements delivery.Store.
+func (w *World) Payload(context.Context, string) ([]byte, error) { return []byte(w.RowBody), nil }
 
 // EndAttempt implements delivery.Store.
 func (w *World) EndAttempt(_ time.Time, committed bool) { w.Record("attempt committed: %t", committed) }
@@ -404,6 +410,11 @@ func (w *World) Visible(_ context.Context, m txn.Message, _ int64, _ time.Time, 
 // CommittedHalves implements delivery.Index.
 func (w *World) CommittedHalves(_ context.Context, m txn.Message) ([]time.Time, error) {
 	return w.HalvesSentAt[m.Queue], w.FindErr
+}
+
+// Attempts implements delivery.Index.
+func (w *World) Attempts(context.Context, string) ([]txn.Message, error) {
+	return w.AttemptHalves, w.FindErr
 }
 
 // Choose implements courier.Router.

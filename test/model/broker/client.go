@@ -419,3 +419,7 @@ func (c *Client) CommittedHalves(ctx context.Context, m txn.Message) ([]time.Tim
 	sentAt, _ := a.value.([]time.Time) // nil after an error
 	return sentAt, err
 }
+
+// Attempts implements delivery.Index. It finds none, because the model's index has
+// no keys, like that of a kind with only its own keys.
+func (*Client) Attempts(context.Context, string) ([]txn.Message, error) { return nil, nil }

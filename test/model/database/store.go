@@ -494,3 +494,13 @@ func (s *Store) Listen(ctx context.Context, woken func()) {
 	delete(s.d.listeners, s)
 	s.d.mu.Unlock()
 }
+
+// Payload implements delivery.Store.
+func (s *Store) Payload(ctx context.Context, id string) ([]byte, error) {
+	return statement(ctx, s, "payload", id, func() []byte {
+		if r := s.d.find(id); r != nil {
+			return r.Message.Body
+		}
+		return nil
+	})
+}
