@@ -115,7 +115,7 @@ func addRoutes(r chi.Router, c *Config) error {
 	r.Get("/v1/losses", g.handle(access.ScopeRead, ops.ListLosses))
 
 	// Messages without a transaction.
-	r.Post("/v1/messages", g.handle(access.ScopeSend, bodies.WithBody(apps.SendMessages), sendLimits))
+	r.Post("/v1/messages", g.handle(access.ScopeSend, apps.SendMessages, sendLimits))
 
 	// Audit records: who used the scope operate, and for what.
 	r.Get("/v1/audit", g.handle(access.ScopeOperate, ops.ListAudit))

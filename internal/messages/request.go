@@ -58,6 +58,18 @@ type Message struct {
 	txn.Labels
 }
 
+// LabelMemory returns the sum of txn.LabelMemory for all messages.
+func (r *Request) LabelMemory() (bytes int) {
+	for i := range r.Messages {
+		bytes += txn.LabelMemory(r.Messages[i].Keys, r.Messages[i].Properties)
+	}
+	return bytes
+}
+
+// maxErrors is the number of mistakes after which no further message of a batch is
+// checked. An answer lists fewer.
+const maxErrors = 100
+
 // pointerTo returns the JSON Pointer of the i-th message.
 func (r *Request) pointerTo(i int) string {
 	if !r.Batch {
@@ -86,7 +98,7 @@ func (r *Request) validate(now time.Time) error {
 		add("/batch", "has %d messages, at most %d are allowed: send the others as another batch", n, MaxBatch)
 	}
 
-	for i := range r.Messages {
+	for i := 0; i < len(r.Messages) && len(errs) < maxErrors; i++ {
 		m := r.message(i)
 		v := m.Check(txn.ImmediateLimits())
 		if v.TooLarge() && !r.Batch { // checkBatch says more about a batch

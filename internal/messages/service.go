@@ -175,7 +175,7 @@ func (s *Service) Send(ctx context.Context, r Request) (*Receipt, error) {
 	case r.Mode == ModeAsync:
 		receipt.Status = statusAccepted
 		receipt.Advice = adviceAsync
-		err = s.backlogs.add(list, size)
+		err = s.backlogs.add(list, size+r.LabelMemory())
 	case r.Mode == ModeOneWay:
 		receipt.Status = statusAccepted
 		receipt.Advice = adviceOneWay

@@ -9,6 +9,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/jsonpointer"
 )
 
@@ -158,6 +159,8 @@ func (s source) fieldError(message string) error {
 
 // parseLaneArg parses a selector_arg of the form {"lane": …, "arg": …}.
 func parseLaneArg(arg jsontext.Value) (lane, inner jsontext.Value, err error) {
+	defer budget.WaitToParse(arg).Free()
+
 	reader := jsontext.NewDecoder(bytes.NewBuffer(arg))
 	if _, err := reader.ReadToken(); err != nil {
 		return nil, nil, invalidArg("", "is not valid JSON")

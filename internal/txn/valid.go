@@ -67,6 +67,13 @@ type Labels struct {
 	Properties map[string]string
 }
 
+// LabelMemory returns about the bytes that decoded keys and properties take
+// beyond their texts. For short ones, that is many times their size.
+func LabelMemory(keys []string, properties map[string]string) int {
+	const perKey, perProperty = 32, 96
+	return len(keys)*perKey + len(properties)*perProperty
+}
+
 // Limits are the bounds that differ between the ways in.
 type Limits struct {
 	properties int // bytes of labels, id and shard key

@@ -84,7 +84,7 @@ func TestNothingLostWhenMessageIsTorn(t *testing.T) {
 	}
 
 	s = e.Start().Ready()
-	await.Success(t, 2*time.Minute, func() error {
+	await.Success(t, time.Minute, func() error {
 		byID, err := messagesByID(e)
 		if err != nil {
 			return err

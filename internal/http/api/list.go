@@ -87,7 +87,7 @@ func (h *Handlers) ListTransactions(w http.ResponseWriter, r *http.Request) erro
 
 	share := h.Bodies.ShareOf(r)
 	defer share.Free()
-	if err := reserveAnswer(share, furtherMessages*furtherMessageSize); err != nil {
+	if err := reserve(share, furtherMessages*furtherMessageSize); err != nil {
 		return err
 	}
 

@@ -41,9 +41,19 @@ type routeJSON struct {
 
 // SendMessages answers POST /v1/messages: 201 if the broker has stored the messages,
 // 202 if the request did not wait for the broker.
-func (h *Handlers) SendMessages(w http.ResponseWriter, r *http.Request, data []byte) error {
+func (h *Handlers) SendMessages(w http.ResponseWriter, r *http.Request) error {
+	share := h.Bodies.ShareOf(r)
+	defer share.Free()
+
+	data, err := h.Bodies.Read(w, r, share)
+	if err != nil {
+		return err
+	}
 	request, err := decodeMessages(data)
 	if err != nil {
+		return err
+	}
+	if err := reserve(share, request.LabelMemory()); err != nil {
 		return err
 	}
 

@@ -58,7 +58,7 @@ func (h *Handlers) Submit(pathKind string) reply.Handler {
 func (h *Handlers) submit(ctx context.Context, request txn.Request) (*txn.Transaction, error) {
 	// Reserve memory for the answer now, because it is too late to refuse
 	// the request once the transaction has run.
-	if err := reserveAnswer(request.Memory, h.resultLimit(request.Kind)); err != nil {
+	if err := reserve(request.Memory, h.resultLimit(request.Kind)); err != nil {
 		return nil, err
 	}
 	return h.Transactions.Submit(ctx, request)
@@ -114,6 +114,10 @@ func (h *Handlers) readRequest(
 		return request, false, err
 	}
 
+	if err := reserve(share, txn.LabelMemory(request.Keys, request.Properties)); err != nil {
+		return txn.Request{}, false, err
+	}
+
 	if atPath {
 		request.Path = r.URL.Path
 	}
@@ -138,7 +142,7 @@ func (h *Handlers) writeSubmitted(
 ) error {
 	// A stored result can exceed the present limit of its kind.
 	if t.Replayed && len(t.Result) > h.resultLimit(request.Kind) {
-		if err := reserveAnswer(request.Memory, len(t.Result)); err != nil {
+		if err := reserve(request.Memory, len(t.Result)); err != nil {
 			return err
 		}
 	}
@@ -263,7 +267,7 @@ func (h *Handlers) GetTransaction(w http.ResponseWriter, r *http.Request) error 
 
 	share := h.Bodies.ShareOf(r)
 	defer share.Free()
-	if err := reserveAnswer(share, len(t.Result)+len(t.Further)*furtherMessageSize); err != nil {
+	if err := reserve(share, len(t.Result)+len(t.Further)*furtherMessageSize); err != nil {
 		return err
 	}
 
@@ -272,7 +276,7 @@ func (h *Handlers) GetTransaction(w http.ResponseWriter, r *http.Request) error 
 		if err != nil {
 			return txn.DatabaseUnavailable(err, "the database did not answer")
 		}
-		if err := reserveAnswer(share, len(payload)); err != nil {
+		if err := reserve(share, len(payload)); err != nil {
 			return err
 		}
 
@@ -299,8 +303,9 @@ func (h *Handlers) resultLimit(kind string) int {
 // furtherMessageSize is about the size of a further message in an answer, in bytes.
 const furtherMessageSize = 512
 
-// reserveAnswer reserves memory for a part of an answer that is larger than usual.
-func reserveAnswer(share *budget.Share, bytes int) error {
+// reserve reserves memory for a part of a request or an answer that is larger than
+// usual.
+func reserve(share *budget.Share, bytes int) error {
 	if bytes > txn.DefaultResultLimit && !share.Grow(bytes) {
 		return txn.ErrNoMemory
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/http/reply"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
@@ -25,6 +26,8 @@ type Decoder struct {
 // complete, which may be nil, to check the request as a whole. Errors are
 // *txn.Error with CodeInvalidRequest.
 func (d *Decoder) Decode(data []byte, read func() error, complete func()) error {
+	defer budget.WaitToParse(data).Free()
+
 	d.JSON = strictjson.Open(data)
 	defer d.JSON.Close()
 

@@ -88,7 +88,8 @@ func (Handler) Plan(in txsvc.Input) (txsvc.Plan, error) {
 	order, parsed := in.Parsed.(*Order)
 	if !parsed { // the kind has its own schema, so parse has not run
 		order = new(Order)
-		if err := json.Unmarshal(in.Payload, order); err != nil {
+		// The service has refused duplicate names, and a second search would cost memory.
+		if err := json.Unmarshal(in.Payload, order, jsontext.AllowDuplicateNames(true)); err != nil {
 			return txsvc.Plan{}, fmt.Errorf("decoding an order that was checked: %w", err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"strconv"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // Equal reports whether the fingerprints are equal. A nil fingerprint equals none.
@@ -55,6 +56,8 @@ func For(r *txn.Request, kind *txn.Kind, t *txn.Transaction) txn.Fingerprint {
 }
 
 func hashWithTag(r *txn.Request, tag string) txn.Fingerprint {
+	defer budget.WaitToParse(r.Payload, r.SelectorArg, r.LocalArg).Free()
+
 	b := make([]byte, 0, len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+512)
 	b = appendFields(r, b, new(canonical), tag, txn.PresentJSON(r.SelectorArg), txn.PresentJSON(r.LocalArg))
 
@@ -105,5 +108,6 @@ func appendField[T string | []byte](b []byte, field T) []byte {
 
 // SameValue reports whether two JSON texts have the same canonical form.
 func SameValue(a, b []byte) bool {
+	defer budget.WaitToParse(a, b).Free()
 	return bytes.Equal(new(canonical).appendValue(nil, a), new(canonical).appendValue(nil, b))
 }

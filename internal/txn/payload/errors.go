@@ -1,6 +1,7 @@
 package payload
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math/big"
@@ -18,62 +19,89 @@ import (
 // MaxErrors is the largest number of errors that are reported for one payload.
 const MaxErrors = 50
 
+// maxPointerLength bounds a pointer, in bytes. A name can have megabytes, and each
+// error below it would repeat it.
+const maxPointerLength = 1024
+
 // fieldErrors returns the errors at the leaves of the validator's tree, because
 // these are the ones that a client can fix.
 func fieldErrors(invalid *jsonschema.ValidationError) []txn.FieldError {
-	list := leafErrors(invalid)
-	slices.SortFunc(list, func(a, b txn.FieldError) int {
-		return strings.Compare(a.Pointer+"\x00"+a.Message, b.Pointer+"\x00"+b.Message)
-	})
-	list = slices.Compact(list)
-
-	if omitted := len(list) - MaxErrors; omitted > 0 {
-		list = append(list[:MaxErrors], txn.FieldError{Message: "there are " + strconv.Itoa(omitted) + " more errors"})
+	var r report
+	r.addLeaves(invalid)
+	if len(r.list) == 0 {
+		return []txn.FieldError{{Message: "does not meet the schema"}}
 	}
+
+	slices.SortFunc(r.list, func(a, b txn.FieldError) int {
+		return cmp.Or(strings.Compare(a.Pointer, b.Pointer), strings.Compare(a.Message, b.Message))
+	})
+	list := slices.Compact(r.list)
+
+	listed := min(len(list), MaxErrors)
+	if omitted := r.omitted + len(list) - listed; omitted > 0 {
+		more := txn.FieldError{Message: "there are " + strconv.Itoa(omitted) + " more errors"}
+		return slices.Concat(list[:listed], []txn.FieldError{more})
+	}
+
 	return list
 }
 
-func leafErrors(e *jsonschema.ValidationError) []txn.FieldError {
+// report has the first maxDetailed errors of a payload, and counts the others.
+type report struct {
+	list    []txn.FieldError
+	omitted int
+}
+
+func (r *report) add(location []string, text string) {
+	if len(r.list) == maxDetailed {
+		r.omitted++
+		return
+	}
+
+	r.list = append(r.list, txn.FieldError{Pointer: pointer(location), Message: text})
+}
+
+func (r *report) addLeaves(e *jsonschema.ValidationError) {
+	if e == errOmitted {
+		r.omitted++
+		return
+	}
+
 	switch k := e.ErrorKind.(type) {
 	case *kind.Required:
-		return errorPerMember(e, k.Missing, "is required")
+		r.addPerMember(e, k.Missing, "is required")
 	case *kind.DependentRequired:
-		return errorPerMember(e, k.Missing, "is required beside "+k.Prop)
+		r.addPerMember(e, k.Missing, "is required beside "+k.Prop)
 	case *kind.Dependency:
-		return errorPerMember(e, k.Missing, "is required beside "+k.Prop)
+		r.addPerMember(e, k.Missing, "is required beside "+k.Prop)
 	case *kind.AdditionalProperties:
-		return errorPerMember(e, k.Properties, "is unknown")
+		r.addPerMember(e, k.Properties, "is unknown")
 	case *kind.PropertyNames:
-		return errorPerMember(e, []string{k.Property}, "has a name that is not allowed")
+		r.addPerMember(e, []string{k.Property}, "has a name that is not allowed")
 	case *kind.AnyOf:
-		return explainAlternatives(e)
+		r.addAlternatives(e)
 	case *kind.OneOf:
 		if len(k.Subschemas) > 0 {
-			return []txn.FieldError{errorAt(e, "must have exactly one of the allowed forms, and has two")}
+			r.add(e.InstanceLocation, "must have exactly one of the allowed forms, and has two")
+			return
 		}
-		return explainAlternatives(e)
+		r.addAlternatives(e)
 	case *kind.Contains, *kind.MinContains, *kind.MaxContains, *kind.Not:
-		return []txn.FieldError{errorAt(e, describe(k))}
+		r.add(e.InstanceLocation, describe(k))
+	default:
+		if len(e.Causes) == 0 {
+			r.add(e.InstanceLocation, describe(k))
+		}
+		for _, cause := range e.Causes {
+			r.addLeaves(cause)
+		}
 	}
-
-	if len(e.Causes) == 0 {
-		return []txn.FieldError{errorAt(e, describe(e.ErrorKind))}
-	}
-	return collectLeafErrors(e.Causes)
 }
 
-func collectLeafErrors(causes []*jsonschema.ValidationError) []txn.FieldError {
-	list := make([]txn.FieldError, 0, len(causes))
-	for _, cause := range causes {
-		list = append(list, leafErrors(cause)...)
-	}
-	return list
-}
-
-// explainAlternatives explains a failed anyOf or oneOf. If exactly one
-// alternative has the value's type, it returns that alternative's errors.
-// Otherwise it returns one general error.
-func explainAlternatives(e *jsonschema.ValidationError) []txn.FieldError {
+// addAlternatives explains a failed anyOf or oneOf. If exactly one alternative
+// has the value's type, it adds that alternative's errors. Otherwise it adds one
+// general error.
+func (r *report) addAlternatives(e *jsonschema.ValidationError) {
 	var candidates []*jsonschema.ValidationError
 	for _, cause := range e.Causes {
 		_, isTypeError := cause.ErrorKind.(*kind.Type)
@@ -84,28 +112,27 @@ func explainAlternatives(e *jsonschema.ValidationError) []txn.FieldError {
 	}
 
 	if len(candidates) == 1 {
-		return leafErrors(candidates[0])
+		r.addLeaves(candidates[0])
+		return
 	}
-	return []txn.FieldError{errorAt(e, "has none of the allowed forms")}
+	r.add(e.InstanceLocation, "has none of the allowed forms")
 }
 
-func errorAt(e *jsonschema.ValidationError, text string) txn.FieldError {
-	return txn.FieldError{Pointer: pointer(e.InstanceLocation), Message: text}
-}
-
-// errorPerMember returns one error for each named member of the object at e.
-func errorPerMember(e *jsonschema.ValidationError, names []string, text string) []txn.FieldError {
-	list := make([]txn.FieldError, len(names))
-	for i, name := range names {
-		list[i] = txn.FieldError{Pointer: pointer(append(slices.Clip(e.InstanceLocation), name)), Message: text}
+// addPerMember adds one error for each named member of the object at e.
+func (r *report) addPerMember(e *jsonschema.ValidationError, names []string, text string) {
+	for _, name := range names {
+		r.add(append(slices.Clip(e.InstanceLocation), name), text)
 	}
-	return list
 }
 
-// pointer returns a location as a JSON Pointer (RFC 6901).
+// pointer returns a location as a JSON Pointer (RFC 6901). For a location that is
+// too long, it points to an enclosing value.
 func pointer(location []string) string {
 	var p jsontext.Pointer
 	for _, token := range location {
+		if len(p)+len(token) >= maxPointerLength {
+			break
+		}
 		p = p.AppendToken(token)
 	}
 	return string(p)

@@ -13,10 +13,12 @@ import (
 	"io/fs"
 	"net/url"
 	"strings"
+	"sync"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
@@ -29,6 +31,7 @@ type Schema struct {
 	compiled *jsonschema.Schema
 	document json.RawMessage
 	names    names
+	sparing  sync.Pool // of *sparingSchema, for payloads with many values
 }
 
 var _ txn.Schema = (*Schema)(nil)
@@ -40,43 +43,58 @@ func Compile(dir fs.FS, name string) (*Schema, error) {
 		return nil, fmt.Errorf("%q is not a path below the directory", name)
 	}
 
-	compiler := jsonschema.NewCompiler()
-	compiler.DefaultDraft(jsonschema.Draft2020)
-	compiler.AssertFormat()
 	files := make(map[string][]byte)
-	compiler.UseLoader(loader{dir, files})
-
-	compiled, err := compiler.Compile((&url.URL{Scheme: scheme, Path: "/" + name}).String())
+	compiled, names, err := compile(loader{dir, files}, name)
 	if err != nil {
-		return nil, compileError(err)
+		return nil, err
 	}
 
 	document, err := bundle(name, files)
 	if err != nil {
 		return nil, err
 	}
-	return &Schema{compiled: compiled, document: document, names: namesOf(compiled, compiler, files)}, nil
+
+	s := &Schema{compiled: compiled, document: document, names: names}
+	s.sparing.New = func() any { return newSparingSchema(files, name) }
+	return s, nil
+}
+
+// compile returns the schema of the named file, and all that it can reach.
+func compile(files loader, name string) (*jsonschema.Schema, names, error) {
+	compiler := jsonschema.NewCompiler()
+	compiler.DefaultDraft(jsonschema.Draft2020)
+	compiler.AssertFormat()
+	compiler.UseLoader(files)
+
+	compiled, err := compiler.Compile((&url.URL{Scheme: scheme, Path: "/" + name}).String())
+	if err != nil {
+		return nil, nil, compileError(err)
+	}
+	return compiled, namesOf(compiled, compiler, files.read), nil
 }
 
 // CompileText compiles the text of a schema that does not refer to other files.
-func CompileText(text []byte) (*Schema, error) { return Compile(oneFile(text), oneFileName) }
+func CompileText(text []byte) (*Schema, error) {
+	return Compile(memoryFiles{oneFileName: text}, oneFileName)
+}
 
 const oneFileName = "schema.json"
 
-// oneFile is a file system with one file.
-type oneFile []byte
+// memoryFiles is a file system that has the texts of its files by name.
+type memoryFiles map[string][]byte
 
 // Open always fails, because the compiler uses ReadFile.
-func (oneFile) Open(name string) (fs.File, error) {
+func (memoryFiles) Open(name string) (fs.File, error) {
 	return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 }
 
-// ReadFile returns the text of the one file.
-func (f oneFile) ReadFile(name string) ([]byte, error) {
-	if name != oneFileName {
+// ReadFile returns the text of a file.
+func (f memoryFiles) ReadFile(name string) ([]byte, error) {
+	text, ok := f[name]
+	if !ok {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 	}
-	return f, nil
+	return text, nil
 }
 
 // compileError joins the lines of the library's message into one.
@@ -130,12 +148,22 @@ func (l loader) Load(location string) (any, error) {
 // duplicate name is always an error, because consumers would not agree on its
 // value.
 func (s *Schema) Validate(payload json.RawMessage) []txn.FieldError {
+	memory := budget.WaitToParse(payload)
+	defer memory.Free()
+
 	value, decodeErr := decode(payload)
 	if decodeErr != nil {
 		return []txn.FieldError{{Pointer: decodeErr.Pointer, Message: decodeErr.Message}}
 	}
 
-	err := s.compiled.Validate(value)
+	compiled := s.compiled
+	if memory != nil { // the payload has many values, and each may be wrong
+		sparing := s.sparing.Get().(*sparingSchema) //nolint:forcetypeassert // the pool holds nothing else
+		defer s.sparing.Put(sparing)
+		compiled = sparing.reset()
+	}
+
+	err := compiled.Validate(value)
 	if err == nil {
 		return s.CheckNames(payload)
 	}

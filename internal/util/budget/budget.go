@@ -20,6 +20,7 @@ const (
 	Backlogs = 64 << 20  // messages that were read from the database, and are being sent
 	Outbox   = 32 << 20  // messages that the outbox sends straight from memory
 	Async    = 64 << 20  // accepted messages of mode async
+	Parsing  = 64 << 20  // JSON texts that are being parsed; see WaitToParse
 
 	// Heap is the size of the heap near which the garbage collector runs as
 	// often as it has to. It leaves room below the chart's limit of 1 GiB.
