@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -167,6 +169,42 @@ func TestVisibleCountsCopies(t *testing.T) {
 
 		if got, err := f.copies(m, -1, time.Now().Add(time.Hour), true); got != 0 || err != nil {
 			t.Errorf("since a time in the future: got %d, %v, want 0", got, err)
+		}
+	})
+}
+
+// No way to look for a message takes a torn copy for it.
+func TestTornCopyIsNotPresent(t *testing.T) {
+	eachTransport(t, func(t *testing.T, f *fixture) {
+		since := time.Now().Add(-time.Minute)
+		m := f.message(3)
+		m.Properties["z"] = strings.Repeat("\x00", 512) // like a sector that a power cut has left unwritten
+		f.end(f.sendHalf(m), txn.DecisionCommit)
+		f.awaitVisible(m.Queue, 1)
+
+		for name, count := range map[string]func() (txn.Copies, error){
+			"index": func() (txn.Copies, error) { return f.client.Visible(t.Context(), m, -1, since, true) },
+			"queue": func() (txn.Copies, error) { return f.client.countInQueue(t.Context(), m, since, false) },
+		} {
+			await.Success(t, time.Minute, func() error {
+				if got, err := count(); err != nil || got != (txn.Copies{Torn: 1}) {
+					return fmt.Errorf("%s: got %+v, %v, want only a torn copy", name, got, err)
+				}
+				return nil
+			})
+		}
+
+		if got, err := f.client.Locate(t.Context(), m.Topic, m.Queue, m.UniqKey); err != nil || got != (txn.Located{}) {
+			t.Errorf("Locate: got %+v, %v, want nothing", got, err)
+		}
+		if got, err := f.client.CommittedHalves(t.Context(), m); err != nil || len(got) > 0 {
+			t.Errorf("CommittedHalves: got %v, %v, want none", got, err)
+		}
+
+		var ids []string
+		err := f.client.Read(t.Context(), m.Topic, m.Queue, 0, 1, func(q txn.Queued) { ids = append(ids, q.TxID) })
+		if err != nil || !slices.Equal(ids, []string{""}) {
+			t.Errorf("Read: got the transactions %q, %v, want a message without one", ids, err)
 		}
 	})
 }

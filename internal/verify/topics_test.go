@@ -157,10 +157,34 @@ func (c *collected) readAll(t *testing.T, r *topicReader, count int) {
 	}
 }
 
+// A torn copy does not count as a message, and does not stop the reader.
+func testTornCopy(t *testing.T, b *twoBrokers) {
+	err := retry(t.Context(), time.Minute, func(ctx context.Context) error {
+		_, err := b.mq.Sender().Send(ctx, "broker-a", &remoting.SendRequest{
+			Topic: b.topic,
+			Body:  []byte("x"),
+			Properties: remoting.Properties{
+				{Name: propTxID, Value: "torn"},
+				{Name: "sector", Value: strings.Repeat("\x00", 512)}, // as a power cut leaves it
+			},
+		})
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.send("broker-a", 0, 1)
+
+	got := newCollected()
+	got.readAll(t, b.reader(time.Minute), 1)
+	got.want(t, 0, 1)
+}
+
 func TestTwoBrokers(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Private(t, devstack.Options{Brokers: 2})
 	t.Run("topics are read to their ends", func(t *testing.T) { testReadToTheEnds(t, newTwoBrokers(t, stack, "one")) })
+	t.Run("a torn copy is skipped", func(t *testing.T) { testTornCopy(t, newTwoBrokers(t, stack, "torn")) })
 	t.Run("a broker is away", func(t *testing.T) { testBrokerAway(t, newTwoBrokers(t, stack, "two")) })
 }
 
