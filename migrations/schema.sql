@@ -4,8 +4,8 @@
 -- each table. The functions have their sources and comments in functions/.
 -- This file lacks the rights that "txsvc migrate grants" adds.
 --
--- psql, Flyway or Testcontainers can load it into an empty database. Then declare
--- each topic with: SELECT txsvc.declare_topic('orders')
+-- psql, a driver or a migration tool can load it into an empty database. Then
+-- declare each topic with: SELECT txsvc.declare_topic('orders')
 -- To upgrade such a database, run "txsvc migrate up".
 
 SET client_encoding = 'UTF8';
@@ -13,6 +13,12 @@ SET standard_conforming_strings = on;
 SET check_function_bodies = off; -- a function may call one that comes later
 
 CREATE SCHEMA IF NOT EXISTS txsvc;
+
+-- Many tools take a question mark, a percent sign and other characters for their
+-- own placeholders. In a statement that needs such a character, this file has an
+-- exclamation mark and the code point instead. The procedure undoes that.
+CREATE PROCEDURE txsvc.run_escaped(statement text) LANGUAGE plpgsql
+AS 'BEGIN EXECUTE pg_catalog.unistr(pg_catalog.replace(statement, ''!'', pg_catalog.chr(92))); END';
 
 --
 -- Domains
@@ -398,6 +404,7 @@ CREATE TABLE txsvc.visible (
 -- Functions
 --
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.admit(caller name, topic text, shard_key text, body bytea, tag text, keys text[], properties jsonb, selector_arg jsonb, id text, OUT in_order boolean, OUT notifies boolean, OUT seed bigint, OUT origin bytea, OUT owner text, OUT parent text, OUT trace text)
  RETURNS record
  LANGUAGE plpgsql
@@ -409,50 +416,50 @@ DECLARE
     binds   boolean; -- some role has a binding
 BEGIN
     IF has_function_privilege(caller,
-            'txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)'::regprocedure::oid,
-            'EXECUTE') IS NOT TRUE THEN
-        RAISE EXCEPTION 'txsvc.publish: the role % may not publish', caller
-            USING ERRCODE = 'insufficient_privilege';
+            ''txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)''::regprocedure::oid,
+            ''EXECUTE'') IS NOT TRUE THEN
+        RAISE EXCEPTION ''txsvc.publish: the role !0025 may not publish'', caller
+            USING ERRCODE = ''insufficient_privilege'';
     END IF;
 
     SELECT t.ordered, t.asleep, t.proxied, t.line_seed, t.origin, EXISTS (SELECT FROM txsvc.publishers),
-            split_part(split_part(t.selector, '{"type":"java_hash","key_type":"', 2), '"', 1)
+            split_part(split_part(t.selector, ''!007B"type":"java_hash","key_type":"'', 2), ''"'', 1)
         INTO in_order, notifies, proxied, seed, origin, binds, numbers
         FROM txsvc.topics t
         WHERE t.name = topic;
 
     IF in_order IS NULL THEN
-        RAISE EXCEPTION 'txsvc.publish: topic % is not configured for this database',
-            coalesce(quote_literal(left(topic, 200)), 'null')
-            USING ERRCODE = 'TX020',
-                HINT = 'Add it to topics in the file of TXSVC_CONFIG. Then run txsvc migrate up, or start txsvc. In a test, call txsvc.declare_topic.';
-    ELSIF coalesce(shard_key, '') = '' OR char_length(shard_key) > 255
-            OR strpos(shard_key, E'\x01') + strpos(shard_key, E'\x02') > 0 THEN
-        RAISE EXCEPTION 'txsvc.publish: shard_key must have 1 to 255 characters, without U+0001 and U+0002'
-            USING ERRCODE = 'TX021';
+        RAISE EXCEPTION ''txsvc.publish: topic !0025 is not configured for this database'',
+            coalesce(quote_literal(left(topic, 200)), ''null'')
+            USING ERRCODE = ''TX020'',
+                HINT = ''Add it to topics in the file of TXSVC_CONFIG. Then run txsvc migrate up, or start txsvc. In a test, call txsvc.declare_topic.'';
+    ELSIF coalesce(shard_key, '''') = '''' OR char_length(shard_key) > 255
+            OR strpos(shard_key, E''!005Cx01'') + strpos(shard_key, E''!005Cx02'') > 0 THEN
+        RAISE EXCEPTION ''txsvc.publish: shard_key must have 1 to 255 characters, without U+0001 and U+0002''
+            USING ERRCODE = ''TX021'';
     ELSIF coalesce(length(body), 0) = 0 THEN
-        RAISE EXCEPTION 'txsvc.publish: body must not be null or empty: RocketMQ has no empty messages'
-            USING ERRCODE = 'TX022';
-    ELSIF current_setting('transaction_read_only') = 'on' THEN
-        RAISE EXCEPTION 'txsvc.publish: this transaction is read-only, so it cannot publish'
-            USING ERRCODE = 'read_only_sql_transaction';
-    -- The service sets txsvc.key_topics to the topics of the request's API key.
-    ELSIF strpos(nullif(current_setting('txsvc.key_topics', true), ''), ',' || topic || ',') = 0 THEN
-        RAISE EXCEPTION 'txsvc.publish: the key may not use the topic %', topic
-            USING ERRCODE = 'insufficient_privilege', CONSTRAINT = 'key_topics';
+        RAISE EXCEPTION ''txsvc.publish: body must not be null or empty: RocketMQ has no empty messages''
+            USING ERRCODE = ''TX022'';
+    ELSIF current_setting(''transaction_read_only'') = ''on'' THEN
+        RAISE EXCEPTION ''txsvc.publish: this transaction is read-only, so it cannot publish''
+            USING ERRCODE = ''read_only_sql_transaction'';
+    -- The service sets txsvc.key_topics to the topics of the request''s API key.
+    ELSIF strpos(nullif(current_setting(''txsvc.key_topics'', true), ''''), '','' || topic || '','') = 0 THEN
+        RAISE EXCEPTION ''txsvc.publish: the key may not use the topic !0025'', topic
+            USING ERRCODE = ''insufficient_privilege'', CONSTRAINT = ''key_topics'';
     END IF;
 
     -- The selector java_hash with a key_type needs a number that Java can parse.
-    IF numbers <> '' AND (CASE WHEN shard_key COLLATE "C" !~ '^(0|-?[1-9][0-9]*)$' THEN true
-            WHEN numbers = 'int' THEN shard_key::numeric NOT BETWEEN -2147483648 AND 2147483647
+    IF numbers <> '''' AND (CASE WHEN shard_key COLLATE "C" !0021~ ''^(0|-!003F[1-9][0-9]*)$'' THEN true
+            WHEN numbers = ''int'' THEN shard_key::numeric NOT BETWEEN -2147483648 AND 2147483647
             ELSE shard_key::numeric NOT BETWEEN -9223372036854775808 AND 9223372036854775807 END) THEN
-        RAISE EXCEPTION 'txsvc.publish: shard_key must be a whole number of Java''s type %, without a plus sign or leading zeros (key_type)',
-            numbers USING ERRCODE = 'TX021';
+        RAISE EXCEPTION ''txsvc.publish: shard_key must be a whole number of Java''''s type !0025, without a plus sign or leading zeros (key_type)'',
+            numbers USING ERRCODE = ''TX021'';
     END IF;
 
     -- Find the tenant.
-    owner := nullif(current_setting('txsvc.tenant', true), '');
-    parent := nullif(current_setting('txsvc.parent', true), '');
+    owner := nullif(current_setting(''txsvc.tenant'', true), '''');
+    parent := nullif(current_setting(''txsvc.parent'', true), '''');
     IF binds OR txsvc.was_bound(caller) OR caller <> session_user AND txsvc.was_bound(session_user) THEN
         owner := txsvc.apply_binding(caller, topic, owner, parent);
         -- Neither SET ROLE nor a function of another role frees a session from its
@@ -465,10 +472,10 @@ BEGIN
     -- A small message without optional fields skips these calls.
     IF tag IS NOT NULL OR keys IS NOT NULL OR properties IS NOT NULL OR selector_arg IS NOT NULL
             OR id IS NOT NULL OR length(body) > 4000000
-            OR octet_length(parent) > 319 OR strpos(parent, E'\x01') + strpos(parent, E'\x02') > 0
-            OR getdatabaseencoding() <> 'UTF8' THEN
+            OR octet_length(parent) > 319 OR strpos(parent, E''!005Cx01'') + strpos(parent, E''!005Cx02'') > 0
+            OR getdatabaseencoding() <> ''UTF8'' THEN
         IF selector_arg IS NOT NULL OR cardinality(keys) > 1000
-                OR pg_column_size(properties #> '{}') > 1000 THEN
+                OR pg_column_size(properties #> ''!007B}'') > 1000 THEN
             PERFORM txsvc.check_sizes(keys, properties, selector_arg);
         END IF;
         -- Some encodings have characters that UTF-8 lacks. convert_to refuses them,
@@ -478,30 +485,32 @@ BEGIN
 
     IF proxied THEN
         PERFORM txsvc.check_proxied(shard_key, tag, keys, properties,
-            concat(owner || '/', coalesce(id, repeat('0', 32))), parent);
+            concat(owner || ''/'', coalesce(id, repeat(''0'', 32))), parent);
     END IF;
     IF id IS NOT NULL OR owner IS NOT NULL THEN
         PERFORM txsvc.check_tenant(owner, id);
     END IF;
 
     -- A trace context that a message cannot carry is left out, and fails nothing.
-    trace := nullif(current_setting('txsvc.traceparent', true), '');
-    IF octet_length(trace) > 255 OR trace ~ '[^ -~]' THEN
+    trace := nullif(current_setting(''txsvc.traceparent'', true), '''');
+    IF octet_length(trace) > 255 OR trace ~ ''[^ -~]'' THEN
         trace := NULL;
     END IF;
 
-    -- The topic's row may date from when notifications worked.
+    -- The topic''s row may date from when notifications worked.
     IF notifies THEN
         notifies := txsvc.may_notify();
     END IF;
 END $function$;
+');
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.apply_binding(publisher name, topic text, wanted text, parent text)
  RETURNS text
  LANGUAGE plpgsql
  STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
- SET jit TO 'off'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
+ SET jit TO ''off''
 AS $function$
 DECLARE
     bindings txsvc.publishers[];
@@ -511,8 +520,8 @@ DECLARE
     wrong    text;
     unbound  name;
 BEGIN
-    -- No binding holds for a role that can write the table, such as the service's.
-    IF has_table_privilege(publisher, 'txsvc.published'::regclass::oid, 'INSERT') THEN
+    -- No binding holds for a role that can write the table, such as the service''s.
+    IF has_table_privilege(publisher, ''txsvc.published''::regclass::oid, ''INSERT'') THEN
         RETURN wanted;
     END IF;
 
@@ -523,20 +532,20 @@ BEGIN
         -- A role with the mark of a binding but without a row has lost its limits.
         IF txsvc.was_bound(publisher) THEN
             SELECT pg_get_userbyid(a.grantee) INTO unbound FROM pg_type t, aclexplode(t.typacl) a
-                WHERE t.oid = 'txsvc.bound_publisher'::regtype AND a.is_grantable AND a.grantor = t.typowner
-                    AND a.grantee <> t.typowner AND pg_has_role(publisher, a.grantee, 'USAGE')
+                WHERE t.oid = ''txsvc.bound_publisher''::regtype AND a.is_grantable AND a.grantor = t.typowner
+                    AND a.grantee <> t.typowner AND pg_has_role(publisher, a.grantee, ''USAGE'')
                     AND NOT EXISTS (SELECT FROM txsvc.publishers p WHERE p.name = pg_get_userbyid(a.grantee));
             IF FOUND THEN
-                RAISE EXCEPTION 'txsvc.publish: the role % has lost its binding, as after a rename or a restore without rows',
-                    unbound USING ERRCODE = 'TX030',
-                        HINT = 'As the owner of the schema, call txsvc.grant_publish with its tenant or topics again. To lift its limits, pass tenant => null.';
+                RAISE EXCEPTION ''txsvc.publish: the role !0025 has lost its binding, as after a rename or a restore without rows'',
+                    unbound USING ERRCODE = ''TX030'',
+                        HINT = ''As the owner of the schema, call txsvc.grant_publish with its tenant or topics again. To lift its limits, pass tenant => null.'';
             END IF;
         END IF;
 
         bindings := ARRAY(WITH RECURSIVE inherited (id) AS (
                 SELECT to_regrole(quote_ident(publisher))::oid
                 UNION SELECT m.roleid FROM inherited i JOIN pg_auth_members m ON m.member = i.id
-                    WHERE pg_has_role(publisher, m.roleid, 'USAGE'))
+                    WHERE pg_has_role(publisher, m.roleid, ''USAGE''))
             SELECT p FROM txsvc.publishers p
                 WHERE p.name = ANY (ARRAY(SELECT pg_get_userbyid(id) FROM inherited)));
     END IF;
@@ -544,14 +553,14 @@ BEGIN
     -- One binding that allows the message is enough.
     FOREACH b IN ARRAY bindings LOOP
         IF topic <> ALL (b.topics) THEN
-            wrong := format('may not publish to the topic %s', topic);
+            wrong := format(''may not publish to the topic !0025s'', topic);
         ELSIF wanted <> b.tenant THEN
-            wrong := format('may publish only for the tenant %s', b.tenant);
-        ELSIF NOT starts_with(parent, b.tenant || '/') THEN
-            wrong := format('may only have a txsvc.parent that begins with %s/', b.tenant);
+            wrong := format(''may publish only for the tenant !0025s'', b.tenant);
+        ELSIF NOT starts_with(parent, b.tenant || ''/'') THEN
+            wrong := format(''may only have a txsvc.parent that begins with !0025s/'', b.tenant);
         ELSIF allowed AND chosen IS DISTINCT FROM coalesce(wanted, b.tenant) THEN
-            RAISE EXCEPTION 'txsvc.publish: the role % has several tenants, so the setting txsvc.tenant has to name one',
-                publisher USING ERRCODE = 'TX030';
+            RAISE EXCEPTION ''txsvc.publish: the role !0025 has several tenants, so the setting txsvc.tenant has to name one'',
+                publisher USING ERRCODE = ''TX030'';
         ELSE
             allowed := true;
             chosen := coalesce(wanted, b.tenant);
@@ -559,58 +568,61 @@ BEGIN
     END LOOP;
 
     IF wrong IS NOT NULL AND NOT allowed THEN
-        RAISE EXCEPTION 'txsvc.publish: the role % %', publisher, wrong USING ERRCODE = 'TX030';
+        RAISE EXCEPTION ''txsvc.publish: the role !0025 !0025'', publisher, wrong USING ERRCODE = ''TX030'';
     END IF;
 
     RETURN chosen;
 END $function$;
+');
 
 CREATE OR REPLACE FUNCTION txsvc.cancel(id text)
  RETURNS boolean
  LANGUAGE sql
-AS $function$SELECT txsvc.cancel_as(CURRENT_USER, $1)$function$;
+AS 'SELECT txsvc.cancel_as(CURRENT_USER, $1)';
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.cancel_as(caller txsvc.caller, id text)
  RETURNS boolean
  LANGUAGE plpgsql
  SECURITY DEFINER
- SET search_path TO 'pg_catalog', 'pg_temp'
- SET enable_seqscan TO 'off'
- SET jit TO 'off'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
+ SET enable_seqscan TO ''off''
+ SET jit TO ''off''
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    tenants text[] := ARRAY[nullif(current_setting('txsvc.tenant', true), '')];
+    tenants text[] := ARRAY[nullif(current_setting(''txsvc.tenant'', true), '''')];
     owner   text;
     message record;
 BEGIN
     IF has_function_privilege(caller,
-            'txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)'::regprocedure::oid, 'EXECUTE') IS NOT TRUE THEN
-        RAISE EXCEPTION 'txsvc.cancel: the role % may not publish', caller USING ERRCODE = 'insufficient_privilege';
+            ''txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)''::regprocedure::oid, ''EXECUTE'') IS NOT TRUE THEN
+        RAISE EXCEPTION ''txsvc.cancel: the role !0025 may not publish'', caller USING ERRCODE = ''insufficient_privilege'';
     END IF;
 
-    -- Without the setting, the tenant depends on the role's bindings and on the message's topic.
+    -- Without the setting, the tenant depends on the role''s bindings and on the message''s topic.
     IF tenants[1] IS NULL THEN
         tenants := tenants || ARRAY(SELECT p.tenant FROM txsvc.publishers p, to_regrole(quote_ident(p.name)) AS bound
-            WHERE p.tenant IS NOT NULL AND (pg_has_role(caller, bound, 'USAGE') OR pg_has_role(session_user, bound, 'USAGE')));
+            WHERE p.tenant IS NOT NULL AND (pg_has_role(caller, bound, ''USAGE'') OR pg_has_role(session_user, bound, ''USAGE'')));
     END IF;
 
     FOREACH owner IN ARRAY tenants LOOP
         SELECT t.id, t.tenant, t.topic, t.delivery INTO message FROM txsvc.transactions t
-            WHERE t.id = concat(owner || '/', id) AND t.tenant IS NOT DISTINCT FROM owner AND t.deliver_at IS NOT NULL;
+            WHERE t.id = concat(owner || ''/'', id) AND t.tenant IS NOT DISTINCT FROM owner AND t.deliver_at IS NOT NULL;
         CONTINUE WHEN NOT FOUND;
         CONTINUE WHEN NOT txsvc.is_own_message(caller, message.tenant, message.topic);
 
-        IF message.delivery = 'none' THEN
+        IF message.delivery = ''none'' THEN
             PERFORM txsvc.swap_cancel_note(message.id, true);
             RETURN true;
         END IF;
 
-        RETURN message.delivery = 'scheduled' AND txsvc.cancel_row(caller, message.id);
+        RETURN message.delivery = ''scheduled'' AND txsvc.cancel_row(caller, message.id);
     END LOOP;
 
     RETURN false;
 END $function$;
+');
 
 CREATE OR REPLACE FUNCTION txsvc.cancel_row(caller name, message text)
  RETURNS boolean
@@ -618,47 +630,48 @@ CREATE OR REPLACE FUNCTION txsvc.cancel_row(caller name, message text)
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
  SET jit TO 'off'
-AS $function$
+AS '
 BEGIN
     PERFORM FROM txsvc.transactions t
-        WHERE t.id = message AND t.delivery || '' IN ('scheduled', 'none') AND t.deliver_at IS NOT NULL
+        WHERE t.id = message AND t.delivery || '''' IN (''scheduled'', ''none'') AND t.deliver_at IS NOT NULL
             AND txsvc.is_own_message(caller, t.tenant, t.topic)
         FOR NO KEY UPDATE SKIP LOCKED;
 
-    -- A statement that has waited keeps the row's lock even if the row no longer
+    -- A statement that has waited keeps the row''s lock even if the row no longer
     -- matches. Only a rollback releases that lock, so a wait needs a subtransaction.
     IF NOT FOUND THEN
         BEGIN
             PERFORM FROM txsvc.transactions t
-                WHERE t.id = message AND t.delivery || '' IN ('scheduled', 'none') AND t.deliver_at IS NOT NULL
+                WHERE t.id = message AND t.delivery || '''' IN (''scheduled'', ''none'') AND t.deliver_at IS NOT NULL
                     AND txsvc.is_own_message(caller, t.tenant, t.topic)
                 FOR NO KEY UPDATE;
             IF NOT FOUND THEN
-                RAISE SQLSTATE 'TX015';
+                RAISE SQLSTATE ''TX015'';
             END IF;
-        EXCEPTION WHEN SQLSTATE 'TX015' THEN
+        EXCEPTION WHEN SQLSTATE ''TX015'' THEN
             RETURN false;
         END;
     END IF;
 
     UPDATE txsvc.transactions t
-        SET delivery = 'none', cancelled_in = pg_current_xact_id(), line = NULL, selector_arg = NULL,
-            decided_at = coalesce(t.decided_at, clock_timestamp()), body = CASE t.delivery WHEN 'none' THEN t.body END
+        SET delivery = ''none'', cancelled_in = pg_current_xact_id(), line = NULL, selector_arg = NULL,
+            decided_at = coalesce(t.decided_at, clock_timestamp()), body = CASE t.delivery WHEN ''none'' THEN t.body END
         WHERE t.id = message;
 
     RETURN true;
-END $function$;
+END ';
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.check_labels(shard_key text, body bytea, tag text, keys text[], properties jsonb, id text)
  RETURNS void
  LANGUAGE plpgsql
  STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    -- The separators of a message's properties. (PostgreSQL's text cannot have a zero.)
-    separators CONSTANT text := '[' || chr(1) || chr(2) || ']';
+    -- The separators of a message''s properties. (PostgreSQL''s text cannot have a zero.)
+    separators CONSTANT text := ''['' || chr(1) || chr(2) || '']'';
     size       integer := octet_length(shard_key) + coalesce(octet_length(id), 32);
     entry      record;
     wrong      text;
@@ -666,308 +679,317 @@ BEGIN
     IF tag IS NOT NULL THEN
         size := size + octet_length(tag);
         IF octet_length(tag) > 127 THEN
-            RAISE EXCEPTION 'txsvc.publish: tag has % bytes, at most 127 are allowed', octet_length(tag) USING ERRCODE = 'TX023';
-        ELSIF strpos(tag, '||') > 0 OR tag ~ '^\s|\s$' OR tag = '*' OR tag ~ separators THEN
-            RAISE EXCEPTION 'txsvc.publish: tag must not contain ||, U+0001 or U+0002, begin or end with a space, or be *: consumers could not subscribe to it'
-                USING ERRCODE = 'TX023';
+            RAISE EXCEPTION ''txsvc.publish: tag has !0025 bytes, at most 127 are allowed'', octet_length(tag) USING ERRCODE = ''TX023'';
+        ELSIF strpos(tag, ''||'') > 0 OR tag ~ ''^!005Cs|!005Cs$'' OR tag = ''*'' OR tag ~ separators THEN
+            RAISE EXCEPTION ''txsvc.publish: tag must not contain ||, U+0001 or U+0002, begin or end with a space, or be *: consumers could not subscribe to it''
+                USING ERRCODE = ''TX023'';
         END IF;
     END IF;
     IF keys IS NOT NULL THEN
         FOR entry IN SELECT key, n FROM unnest(keys) WITH ORDINALITY AS k (key, n) LOOP
-            IF coalesce(entry.key, '') = '' OR entry.key ~ '[ \t\r\n]' OR entry.key ~ separators THEN
-                RAISE EXCEPTION 'txsvc.publish: keys[%] must not be null or empty, or contain spaces, U+0001 or U+0002: RocketMQ separates keys with spaces', entry.n
-                    USING ERRCODE = 'TX024';
+            IF coalesce(entry.key, '''') = '''' OR entry.key ~ ''[ !005Ct!005Cr!005Cn]'' OR entry.key ~ separators THEN
+                RAISE EXCEPTION ''txsvc.publish: keys[!0025] must not be null or empty, or contain spaces, U+0001 or U+0002: RocketMQ separates keys with spaces'', entry.n
+                    USING ERRCODE = ''TX024'';
             END IF;
             size := size + octet_length(entry.key) + 1;
         END LOOP;
     END IF;
     IF properties IS NOT NULL THEN
-        IF jsonb_typeof(properties) <> 'object' THEN
-            RAISE EXCEPTION 'txsvc.publish: properties must be a JSON object' USING ERRCODE = 'TX025';
+        IF jsonb_typeof(properties) <> ''object'' THEN
+            RAISE EXCEPTION ''txsvc.publish: properties must be a JSON object'' USING ERRCODE = ''TX025'';
         END IF;
-        FOR entry IN SELECT key AS name, value, value #>> '{}' AS text FROM jsonb_each(properties) LOOP
+        FOR entry IN SELECT key AS name, value, value #>> ''!007B}'' AS text FROM jsonb_each(properties) LOOP
             wrong := CASE
-                WHEN entry.name = '' THEN 'a property needs a name'
-                WHEN entry.name = ANY ('{KEYS,TAGS,DELAY,SHARDING_KEY,TX_ID,TX_KIND,TX_PARENT,traceparent,TRAN_MSG,PGROUP,REAL_TOPIC,REAL_QID,REAL_QUEUE_ID,
+                WHEN entry.name = '''' THEN ''a property needs a name''
+                WHEN entry.name = ANY (''!007BKEYS,TAGS,DELAY,SHARDING_KEY,TX_ID,TX_KIND,TX_PARENT,traceparent,TRAN_MSG,PGROUP,REAL_TOPIC,REAL_QID,REAL_QUEUE_ID,
                     TRAN_PREPARED_QUEUE_OFFSET,TRANSACTION_ID,TRANSACTION_CHECK_TIMES,CHECK_IMMUNITY_TIME_IN_SECONDS,TRANS_OFFSET,WAIT,UNIQ_KEY,_KEYS,
                     EXTEND_UNIQ_INFO,DUP_INFO,BUYER_ID,MIN_OFFSET,MAX_OFFSET,RECONSUME_TIME,MAX_RECONSUME_TIMES,RETRY_TOPIC,ORIGIN_MESSAGE_ID,ORIGIN_GROUP,
                     CONSUME_START_TIME,1ST_POP_TIME,CORRELATION_ID,REPLY_TO_CLIENT,TTL,ARRIVE_TIME,PUSH_REPLY_TIME,TRACE_ON,TRACE_CONTEXT,MSG_REGION,MSG_TYPE,
                     PROPERTY_MESSAGE_TYPE,INSTANCE_ID,TRANSIENT_GROUP_CONFIG,LITE_TOPIC,BORN_HOST,BORN_TIMESTAMP,CLUSTER,TRANSFER_FLAG,CORRECTION_FLAG,MQ2_FLAG,
-                    PROPERTY_FORWARD_QUEUE_ID,REDIRECT,CRC32,E_T}'::text[])
-                    OR entry.name ~ '^(__|_SYS_|RMQ_SYS_|TIMER_|INNER_|POP_CK|DLQ_ORIGIN_)' THEN 'the name is reserved: RocketMQ or txsvc uses it'
-                WHEN jsonb_typeof(entry.value) <> 'string' THEN 'must be a string'
-                WHEN entry.text = '' THEN 'must not be empty: RocketMQ drops properties without a value'
-                WHEN entry.name ~ separators OR entry.text ~ separators THEN 'must not contain the characters U+0001 or U+0002'
+                    PROPERTY_FORWARD_QUEUE_ID,REDIRECT,CRC32,E_T}''::text[])
+                    OR entry.name ~ ''^(__|_SYS_|RMQ_SYS_|TIMER_|INNER_|POP_CK|DLQ_ORIGIN_)'' THEN ''the name is reserved: RocketMQ or txsvc uses it''
+                WHEN jsonb_typeof(entry.value) <> ''string'' THEN ''must be a string''
+                WHEN entry.text = '''' THEN ''must not be empty: RocketMQ drops properties without a value''
+                WHEN entry.name ~ separators OR entry.text ~ separators THEN ''must not contain the characters U+0001 or U+0002''
             END;
             IF wrong IS NOT NULL THEN
-                RAISE EXCEPTION 'txsvc.publish: properties.%: %', left(entry.name, 100), wrong USING ERRCODE = 'TX025';
+                RAISE EXCEPTION ''txsvc.publish: properties.!0025: !0025'', left(entry.name, 100), wrong USING ERRCODE = ''TX025'';
             END IF;
             size := size + octet_length(entry.name) + octet_length(entry.text) + 2;
         END LOOP;
     END IF;
-    IF id IS NOT NULL AND (id = '' OR octet_length(id) > 255 OR id IN ('.', '..') OR id !~ '^[!-~]+$') THEN
-        RAISE EXCEPTION 'txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..' USING ERRCODE = 'TX027';
+    IF id IS NOT NULL AND (id = '''' OR octet_length(id) > 255 OR id IN (''.'', ''..'') OR id !0021~ ''^[!0021-~]+$'') THEN
+        RAISE EXCEPTION ''txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..'' USING ERRCODE = ''TX027'';
     END IF;
     IF size > 30719 THEN
-        RAISE EXCEPTION 'txsvc.publish: properties, keys, tag, id and shard_key have % bytes together, at most 30719 are allowed', size USING ERRCODE = 'TX025';
+        RAISE EXCEPTION ''txsvc.publish: properties, keys, tag, id and shard_key have !0025 bytes together, at most 30719 are allowed'', size USING ERRCODE = ''TX025'';
     ELSIF size + octet_length(body) > 4192256 THEN
-        RAISE EXCEPTION 'txsvc.publish: body has % bytes, with its properties %: RocketMQ accepts 4192256', octet_length(body), size + octet_length(body)
-            USING ERRCODE = 'TX026';
+        RAISE EXCEPTION ''txsvc.publish: body has !0025 bytes, with its properties !0025: RocketMQ accepts 4192256'', octet_length(body), size + octet_length(body)
+            USING ERRCODE = ''TX026'';
     END IF;
 END $function$;
+');
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.check_message(shard_key text, body bytea, tag text, keys text[], properties jsonb, id text, parent text)
  RETURNS void
  LANGUAGE plpgsql
  STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    -- The separators of a message's properties. (PostgreSQL's text cannot have a zero.)
-    separators CONSTANT text := '[' || chr(1) || chr(2) || ']';
-    spaces     CONSTANT text := ' ' || chr(9) || chr(10) || chr(11) || chr(12) || chr(13);
+    -- The separators of a message''s properties. (PostgreSQL''s text cannot have a zero.)
+    separators CONSTANT text := ''['' || chr(1) || chr(2) || '']'';
+    spaces     CONSTANT text := '' '' || chr(9) || chr(10) || chr(11) || chr(12) || chr(13);
     -- The limit leaves room for a parent that is as long as the id of a transaction can be.
-    size       bigint := length(convert_to(concat(shard_key, id), 'UTF8'))
-        + greatest(length(convert_to(parent, 'UTF8')) - 319, 0);
+    size       bigint := length(convert_to(concat(shard_key, id), ''UTF8''))
+        + greatest(length(convert_to(parent, ''UTF8'')) - 319, 0);
     entry      record;
     wrong      text;
 BEGIN
     IF tag IS NOT NULL THEN
-        size := size + length(convert_to(tag, 'UTF8'));
-        IF length(convert_to(tag, 'UTF8')) > 127 THEN
-            RAISE EXCEPTION 'txsvc.publish: tag has % bytes, at most 127 are allowed',
-                length(convert_to(tag, 'UTF8')) USING ERRCODE = 'TX023';
-        ELSIF strpos(tag, '||') > 0 OR btrim(tag, spaces) <> tag OR tag = '*' OR tag ~ separators THEN
-            RAISE EXCEPTION 'txsvc.publish: tag must not contain ||, U+0001 or U+0002, begin or end with a space, or be *: consumers could not subscribe to it'
-                USING ERRCODE = 'TX023';
+        size := size + length(convert_to(tag, ''UTF8''));
+        IF length(convert_to(tag, ''UTF8'')) > 127 THEN
+            RAISE EXCEPTION ''txsvc.publish: tag has !0025 bytes, at most 127 are allowed'',
+                length(convert_to(tag, ''UTF8'')) USING ERRCODE = ''TX023'';
+        ELSIF strpos(tag, ''||'') > 0 OR btrim(tag, spaces) <> tag OR tag = ''*'' OR tag ~ separators THEN
+            RAISE EXCEPTION ''txsvc.publish: tag must not contain ||, U+0001 or U+0002, begin or end with a space, or be *: consumers could not subscribe to it''
+                USING ERRCODE = ''TX023'';
         END IF;
     END IF;
 
     IF keys IS NOT NULL THEN
         FOR entry IN SELECT key, n FROM unnest(keys) WITH ORDINALITY AS k (key, n) LOOP
-            IF coalesce(entry.key, '') = '' OR entry.key ~ E'[ \t\r\n]' OR entry.key ~ separators THEN
-                RAISE EXCEPTION 'txsvc.publish: keys[%] must not be null or empty, or contain spaces, U+0001 or U+0002: RocketMQ separates keys with spaces',
-                    entry.n USING ERRCODE = 'TX024';
+            IF coalesce(entry.key, '''') = '''' OR entry.key ~ E''[ !005Ct!005Cr!005Cn]'' OR entry.key ~ separators THEN
+                RAISE EXCEPTION ''txsvc.publish: keys[!0025] must not be null or empty, or contain spaces, U+0001 or U+0002: RocketMQ separates keys with spaces'',
+                    entry.n USING ERRCODE = ''TX024'';
             END IF;
-            size := size + length(convert_to(entry.key, 'UTF8')) + 1;
+            size := size + length(convert_to(entry.key, ''UTF8'')) + 1;
         END LOOP;
     END IF;
 
     IF properties IS NOT NULL THEN
-        IF jsonb_typeof(properties) <> 'object' THEN
-            RAISE EXCEPTION 'txsvc.publish: properties must be a JSON object' USING ERRCODE = 'TX025';
+        IF jsonb_typeof(properties) <> ''object'' THEN
+            RAISE EXCEPTION ''txsvc.publish: properties must be a JSON object'' USING ERRCODE = ''TX025'';
         END IF;
-        FOR entry IN SELECT key AS name, value, value #>> '{}' AS text FROM jsonb_each(properties) LOOP
+        FOR entry IN SELECT key AS name, value, value #>> ''!007B}'' AS text FROM jsonb_each(properties) LOOP
             wrong := CASE
-                WHEN entry.name = '' THEN 'a property needs a name'
-                WHEN entry.name = ANY ('{KEYS,TAGS,DELAY,SHARDING_KEY,TX_ID,TX_KIND,TX_PARENT,traceparent,TRAN_MSG,PGROUP,REAL_TOPIC,REAL_QID,REAL_QUEUE_ID,
+                WHEN entry.name = '''' THEN ''a property needs a name''
+                WHEN entry.name = ANY (''!007BKEYS,TAGS,DELAY,SHARDING_KEY,TX_ID,TX_KIND,TX_PARENT,traceparent,TRAN_MSG,PGROUP,REAL_TOPIC,REAL_QID,REAL_QUEUE_ID,
                     TRAN_PREPARED_QUEUE_OFFSET,TRANSACTION_CHECK_TIMES,CHECK_IMMUNITY_TIME_IN_SECONDS,TRANS_OFFSET,WAIT,UNIQ_KEY,_KEYS,
                     EXTEND_UNIQ_INFO,DUP_INFO,BUYER_ID,MIN_OFFSET,MAX_OFFSET,RECONSUME_TIME,MAX_RECONSUME_TIMES,RETRY_TOPIC,ORIGIN_MESSAGE_ID,ORIGIN_GROUP,
                     CONSUME_START_TIME,1ST_POP_TIME,CORRELATION_ID,REPLY_TO_CLIENT,TTL,ARRIVE_TIME,PUSH_REPLY_TIME,TRACE_ON,TRACE_CONTEXT,MSG_REGION,MSG_TYPE,
                     PROPERTY_MESSAGE_TYPE,INSTANCE_ID,TRANSIENT_GROUP_CONFIG,LITE_TOPIC,BORN_HOST,BORN_TIMESTAMP,CLUSTER,TRANSFER_FLAG,CORRECTION_FLAG,MQ2_FLAG,
-                    PROPERTY_FORWARD_QUEUE_ID,REDIRECT,CRC32,E_T}'::text[])
-                    OR entry.name ~ '^(__|_SYS_|RMQ_SYS_|TIMER_|INNER_|POP_CK|DLQ_ORIGIN_)'
-                    THEN 'the name is reserved: RocketMQ or txsvc uses it'
-                WHEN jsonb_typeof(entry.value) <> 'string' THEN 'must be a string'
-                WHEN entry.text = '' THEN 'must not be empty: RocketMQ drops properties without a value'
+                    PROPERTY_FORWARD_QUEUE_ID,REDIRECT,CRC32,E_T}''::text[])
+                    OR entry.name ~ ''^(__|_SYS_|RMQ_SYS_|TIMER_|INNER_|POP_CK|DLQ_ORIGIN_)''
+                    THEN ''the name is reserved: RocketMQ or txsvc uses it''
+                WHEN jsonb_typeof(entry.value) <> ''string'' THEN ''must be a string''
+                WHEN entry.text = '''' THEN ''must not be empty: RocketMQ drops properties without a value''
                 WHEN entry.name ~ separators OR entry.text ~ separators
-                    THEN 'must not contain the characters U+0001 or U+0002'
+                    THEN ''must not contain the characters U+0001 or U+0002''
             END;
             IF wrong IS NOT NULL THEN
-                RAISE EXCEPTION 'txsvc.publish: properties.%: %', left(entry.name, 100), wrong
-                    USING ERRCODE = 'TX025';
+                RAISE EXCEPTION ''txsvc.publish: properties.!0025: !0025'', left(entry.name, 100), wrong
+                    USING ERRCODE = ''TX025'';
             END IF;
-            size := size + length(convert_to(entry.name || entry.text, 'UTF8')) + 2;
+            size := size + length(convert_to(entry.name || entry.text, ''UTF8'')) + 2;
         END LOOP;
     END IF;
 
-    IF id IS NOT NULL AND (id = '' OR octet_length(id) > 255 OR id IN ('.', '..') OR id !~ '^[!-~]+$') THEN
-        RAISE EXCEPTION 'txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..'
-            USING ERRCODE = 'TX027';
+    IF id IS NOT NULL AND (id = '''' OR octet_length(id) > 255 OR id IN (''.'', ''..'') OR id !0021~ ''^[!0021-~]+$'') THEN
+        RAISE EXCEPTION ''txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..''
+            USING ERRCODE = ''TX027'';
     END IF;
     IF parent ~ separators THEN
-        RAISE EXCEPTION 'txsvc.publish: the setting txsvc.parent must not contain the characters U+0001 or U+0002'
-            USING ERRCODE = 'TX027';
+        RAISE EXCEPTION ''txsvc.publish: the setting txsvc.parent must not contain the characters U+0001 or U+0002''
+            USING ERRCODE = ''TX027'';
     END IF;
 
     IF size > 30719 THEN
-        RAISE EXCEPTION 'txsvc.publish: properties, keys, tag, id, parent and shard_key have % bytes together, at most 30719 are allowed',
-            size USING ERRCODE = 'TX025';
+        RAISE EXCEPTION ''txsvc.publish: properties, keys, tag, id, parent and shard_key have !0025 bytes together, at most 30719 are allowed'',
+            size USING ERRCODE = ''TX025'';
     ELSIF size + octet_length(body) > 4192256 THEN
-        RAISE EXCEPTION 'txsvc.publish: body has % bytes, and % with its properties; at most 4192256 are allowed',
+        RAISE EXCEPTION ''txsvc.publish: body has !0025 bytes, and !0025 with its properties; at most 4192256 are allowed'',
             octet_length(body), size + octet_length(body)
-            USING ERRCODE = 'TX026';
+            USING ERRCODE = ''TX026'';
     END IF;
 END $function$;
+');
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.check_proxied(shard_key text, tag text, keys text[], properties jsonb, full_id text, parent text)
  RETURNS void
  LANGUAGE plpgsql
  STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
 AS $function$
 #variable_conflict use_variable
 DECLARE
     -- These patterns read UTF-8 as hexadecimal digits, so they mean the same in each
     -- encoding and locale of a database.
-    control CONSTANT text := '^(?:..)*(?:[01].|7f|c2[89].)';
-    blank   CONSTANT text := '^(?:20|e19a80|e1a08e|e2808[0-689a]|e280a[89]|e2819f|e38080)+$';
+    control CONSTANT text := ''^(!003F:..)*(!003F:[01].|7f|c2[89].)'';
+    blank   CONSTANT text := ''^(!003F!003A20|e19a80|e1a08e|e2808[0-689a]|e280a[89]|e2819f|e38080)+$'';
     -- All properties that the proxy counts, with those that the service adds. The id is also the first key.
-    named   jsonb := coalesce(properties, '{}') || jsonb_strip_nulls(jsonb_build_object(
-        'SHARDING_KEY', shard_key, 'TX_ID', full_id, 'TX_KIND', 'txsvc.publish', 'TX_PARENT', parent));
-    in_tag  bytea := convert_to(coalesce(tag, ''), 'UTF8');
-    in_keys bytea := convert_to(concat(full_id, array_to_string(keys, '')), 'UTF8');
+    named   jsonb := coalesce(properties, ''!007B}'') || jsonb_strip_nulls(jsonb_build_object(
+        ''SHARDING_KEY'', shard_key, ''TX_ID'', full_id, ''TX_KIND'', ''txsvc.publish'', ''TX_PARENT'', parent));
+    in_tag  bytea := convert_to(coalesce(tag, ''''), ''UTF8'');
+    in_keys bytea := convert_to(concat(full_id, array_to_string(keys, '''')), ''UTF8'');
     in_all  bytea;
     n       bigint;
 BEGIN
-    SELECT convert_to(string_agg(e.key || e.value, ''), 'UTF8'), count(*)
+    SELECT convert_to(string_agg(e.key || e.value, ''''), ''UTF8''), count(*)
         INTO in_all, n FROM jsonb_each_text(named) AS e;
 
-    IF strpos(tag, '|') > 0 OR encode(in_tag, 'hex') ~ control OR encode(in_tag, 'hex') ~ blank THEN
-        RAISE EXCEPTION 'txsvc.publish: tag must have neither | nor control characters behind a proxy, and not only spaces'
-            USING ERRCODE = 'TX023';
-    ELSIF encode(in_keys, 'hex') ~ control THEN
-        RAISE EXCEPTION 'txsvc.publish: keys must not have control characters behind a proxy'
-            USING ERRCODE = 'TX024';
-    ELSIF encode(in_all, 'hex') ~ control THEN
-        IF encode(convert_to(shard_key, 'UTF8'), 'hex') ~ control THEN
-            RAISE EXCEPTION 'txsvc.publish: shard_key must not have control characters behind a proxy'
-                USING ERRCODE = 'TX021';
-        ELSIF encode(convert_to(parent, 'UTF8'), 'hex') ~ control THEN
-            RAISE EXCEPTION 'txsvc.publish: the setting txsvc.parent must not have control characters behind a proxy'
-                USING ERRCODE = 'TX027';
+    IF strpos(tag, ''|'') > 0 OR encode(in_tag, ''hex'') ~ control OR encode(in_tag, ''hex'') ~ blank THEN
+        RAISE EXCEPTION ''txsvc.publish: tag must have neither | nor control characters behind a proxy, and not only spaces''
+            USING ERRCODE = ''TX023'';
+    ELSIF encode(in_keys, ''hex'') ~ control THEN
+        RAISE EXCEPTION ''txsvc.publish: keys must not have control characters behind a proxy''
+            USING ERRCODE = ''TX024'';
+    ELSIF encode(in_all, ''hex'') ~ control THEN
+        IF encode(convert_to(shard_key, ''UTF8''), ''hex'') ~ control THEN
+            RAISE EXCEPTION ''txsvc.publish: shard_key must not have control characters behind a proxy''
+                USING ERRCODE = ''TX021'';
+        ELSIF encode(convert_to(parent, ''UTF8''), ''hex'') ~ control THEN
+            RAISE EXCEPTION ''txsvc.publish: the setting txsvc.parent must not have control characters behind a proxy''
+                USING ERRCODE = ''TX027'';
         END IF;
-        RAISE EXCEPTION 'txsvc.publish: properties must not have control characters behind a proxy'
-            USING ERRCODE = 'TX025';
+        RAISE EXCEPTION ''txsvc.publish: properties must not have control characters behind a proxy''
+            USING ERRCODE = ''TX025'';
     ELSIF n > 128 OR length(in_tag) + length(in_keys) + length(in_all) > 16384 THEN
-        RAISE EXCEPTION 'txsvc.publish: properties exceed a proxy''s limit of 128 entries and 16384 bytes: there are % with those of txsvc, and % bytes with tag and keys',
-            n, length(in_tag) + length(in_keys) + length(in_all) USING ERRCODE = 'TX025';
+        RAISE EXCEPTION ''txsvc.publish: properties exceed a proxy''''s limit of 128 entries and 16384 bytes: there are !0025 with those of txsvc, and !0025 bytes with tag and keys'',
+            n, length(in_tag) + length(in_keys) + length(in_all) USING ERRCODE = ''TX025'';
     END IF;
 END $function$;
+');
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.check_sizes(keys text[], properties jsonb, selector_arg jsonb)
  RETURNS void
  LANGUAGE plpgsql
  STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
 AS $function$
 DECLARE
-    stored integer := pg_column_size(selector_arg #> '{}'); -- the operator undoes the compression of a column's value
+    stored integer := pg_column_size(selector_arg #> ''!007B}''); -- the operator undoes the compression of a column''s value
     digits bigint := 0;
     number jsonb;
     other  jsonb; -- a property that is no string
 BEGIN
-    IF cardinality(keys) > 30719 / 2 OR pg_column_size(properties #> '{}') > 8 * 30719 THEN
-        RAISE EXCEPTION 'txsvc.publish: properties and keys have more than 30719 bytes together' USING ERRCODE = 'TX025';
-    ELSIF jsonb_typeof(properties) = 'object' AND properties @? 'strict $.* ? (@.type() != "string")' THEN
-        other := jsonb_path_query_first(properties, 'strict $.keyvalue() ? (@.value.type() != "string").key');
-        RAISE EXCEPTION 'txsvc.publish: properties.%: must be a string', left(other #>> '{}', 100) USING ERRCODE = 'TX025';
+    IF cardinality(keys) > 30719 / 2 OR pg_column_size(properties #> ''!007B}'') > 8 * 30719 THEN
+        RAISE EXCEPTION ''txsvc.publish: properties and keys have more than 30719 bytes together'' USING ERRCODE = ''TX025'';
+    ELSIF jsonb_typeof(properties) = ''object'' AND properties @!003F ''strict $.* !003F (@.type() !0021= "string")'' THEN
+        other := jsonb_path_query_first(properties, ''strict $.keyvalue() !003F (@.value.type() !0021= "string").key'');
+        RAISE EXCEPTION ''txsvc.publish: properties.!0025: must be a string'', left(other #>> ''!007B}'', 100) USING ERRCODE = ''TX025'';
     END IF;
     IF stored BETWEEN 256 AND 8 * 32768 THEN -- a smaller value has few levels and few numbers
-        IF selector_arg @? 'strict $.**{128} ? (@.type() == "array" || @.type() == "object")' THEN
-            RAISE EXCEPTION 'txsvc.publish: selector_arg is nested more than 128 levels deep' USING ERRCODE = 'TX029';
+        IF selector_arg @!003F ''strict $.**!007B128} !003F (@.type() == "array" || @.type() == "object")'' THEN
+            RAISE EXCEPTION ''txsvc.publish: selector_arg is nested more than 128 levels deep'' USING ERRCODE = ''TX029'';
         END IF;
-        FOR number IN SELECT jsonb_path_query(selector_arg, 'strict $.** ? (@.type() == "number")') LOOP
+        FOR number IN SELECT jsonb_path_query(selector_arg, ''strict $.** !003F (@.type() == "number")'') LOOP
             digits := digits + length(number::text);
             EXIT WHEN digits > 32768;
         END LOOP;
     END IF;
     -- Some encodings have characters that UTF-8 lacks. convert_to refuses them, because the service could not read the row.
-    IF (CASE WHEN stored > 8 * 32768 OR digits > 32768 THEN true ELSE length(convert_to(selector_arg::text, 'UTF8')) > 32768 END) THEN
-        RAISE EXCEPTION 'txsvc.publish: selector_arg has more than 32768 bytes as text, in which numbers have no exponents' USING ERRCODE = 'TX029';
+    IF (CASE WHEN stored > 8 * 32768 OR digits > 32768 THEN true ELSE length(convert_to(selector_arg::text, ''UTF8'')) > 32768 END) THEN
+        RAISE EXCEPTION ''txsvc.publish: selector_arg has more than 32768 bytes as text, in which numbers have no exponents'' USING ERRCODE = ''TX029'';
     END IF;
 END $function$;
+');
 
 CREATE OR REPLACE FUNCTION txsvc.check_tenant(owner text, id text)
  RETURNS void
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 BEGIN
     IF owner IS NOT NULL THEN
-        IF owner !~ '^[a-z0-9][a-z0-9._-]{0,62}$' THEN
-            RAISE EXCEPTION 'txsvc.publish: the setting txsvc.tenant is not the name of a tenant' USING ERRCODE = 'TX027';
+        IF owner !~ ''^[a-z0-9][a-z0-9._-]{0,62}$'' THEN
+            RAISE EXCEPTION ''txsvc.publish: the setting txsvc.tenant is not the name of a tenant'' USING ERRCODE = ''TX027'';
         ELSIF NOT EXISTS (SELECT FROM txsvc.tenants t WHERE t.name = owner) THEN
             INSERT INTO txsvc.tenants (name) VALUES (owner) ON CONFLICT DO NOTHING;
         END IF;
-    ELSIF strpos(id, '/') > 0 AND EXISTS (SELECT FROM txsvc.tenants t WHERE t.name = split_part(check_tenant.id, '/', 1)) THEN
-        RAISE EXCEPTION 'txsvc.publish: id must not begin with the name of a tenant and a slash' USING ERRCODE = 'TX027';
+    ELSIF strpos(id, ''/'') > 0 AND EXISTS (SELECT FROM txsvc.tenants t WHERE t.name = split_part(check_tenant.id, ''/'', 1)) THEN
+        RAISE EXCEPTION ''txsvc.publish: id must not begin with the name of a tenant and a slash'' USING ERRCODE = ''TX027'';
     END IF;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.clear_messages()
  RETURNS void
  LANGUAGE plpgsql
  SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 BEGIN
     IF EXISTS (SELECT FROM txsvc.known_queues) OR EXISTS (SELECT FROM txsvc.brokers) THEN
-        RAISE EXCEPTION 'txsvc.clear_messages: a service has used this database, so its messages may be real'
-            USING ERRCODE = 'object_not_in_prerequisite_state',
-                HINT = 'Give the tests a database of their own, or let them use new ids.';
+        RAISE EXCEPTION ''txsvc.clear_messages: a service has used this database, so its messages may be real''
+            USING ERRCODE = ''object_not_in_prerequisite_state'',
+                HINT = ''Give the tests a database of their own, or let them use new ids.'';
     END IF;
 
     DELETE FROM txsvc.published WHERE true;
     DELETE FROM txsvc.transactions WHERE true;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.count_revival()
  RETURNS trigger
  LANGUAGE plpgsql
  SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 BEGIN
-    PERFORM nextval('txsvc.revivals');
+    PERFORM nextval(''txsvc.revivals'');
     RETURN NULL;
-END $function$;
+END ';
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.declare_topic(topic text, ordered boolean DEFAULT false, key_type text DEFAULT NULL::text)
  RETURNS void
  LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
 AS $function$
 BEGIN
-    IF (topic COLLATE "C" ~ '^[%|a-zA-Z0-9_-]{1,127}$') IS NOT TRUE THEN
-        RAISE EXCEPTION 'txsvc.declare_topic: topic must have 1 to 127 characters of a-z A-Z 0-9 _ - %% |' USING ERRCODE = 'invalid_parameter_value';
-    ELSIF key_type NOT IN ('long', 'int') THEN
-        RAISE EXCEPTION 'txsvc.declare_topic: key_type must be long, int or null' USING ERRCODE = 'invalid_parameter_value';
+    IF (topic COLLATE "C" ~ ''^[!0025|a-zA-Z0-9_-]!007B1,127}$'') IS NOT TRUE THEN
+        RAISE EXCEPTION ''txsvc.declare_topic: topic must have 1 to 127 characters of a-z A-Z 0-9 _ - !0025!0025 |'' USING ERRCODE = ''invalid_parameter_value'';
+    ELSIF key_type NOT IN (''long'', ''int'') THEN
+        RAISE EXCEPTION ''txsvc.declare_topic: key_type must be long, int or null'' USING ERRCODE = ''invalid_parameter_value'';
     END IF;
 
     INSERT INTO txsvc.senders (topic) VALUES (topic) ON CONFLICT DO NOTHING;
     INSERT INTO txsvc.topics (name, ordered, selector, line_seed)
-        VALUES (topic, ordered, coalesce('{"type":"java_hash","key_type":"' || key_type || '"}', '{"type":"hash"}'),
+        VALUES (topic, ordered, coalesce(''!007B"type":"java_hash","key_type":"'' || key_type || ''"}'', ''!007B"type":"hash"}''),
             txsvc.line_lock(-3750763034362895579, chr(length(topic)) || topic))
         ON CONFLICT DO NOTHING;
 END $function$;
+');
 
 CREATE OR REPLACE FUNCTION txsvc.flush()
  RETURNS boolean
  LANGUAGE plpgsql
  SET enable_seqscan TO 'off'
-AS $function$
+AS '
 DECLARE
     place tid;
 BEGIN
-    PERFORM pg_logical_emit_message(true, 'txsvc', '');
+    PERFORM pg_logical_emit_message(true, ''txsvc'', '''');
     RETURN true;
 EXCEPTION WHEN OTHERS THEN
     INSERT INTO txsvc.flushes DEFAULT VALUES RETURNING ctid INTO place;
     DELETE FROM txsvc.flushes WHERE ctid = place;
     RETURN true;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.free_cancelled_id(caller name, message text)
  RETURNS void
  LANGUAGE plpgsql
-AS $function$
+AS '
 BEGIN
     IF txsvc.swap_cancel_note(message, false) THEN
         PERFORM txsvc.cancel_row(caller, message);
     END IF;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.further_of(owner_id text)
  RETURNS json
@@ -975,98 +997,102 @@ CREATE OR REPLACE FUNCTION txsvc.further_of(owner_id text)
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
-AS $function$
+AS '
 BEGIN
-    RETURN (SELECT json_agg(json_build_object('ID', m.id, 'MessageID', m.uniq_key, 'Topic', m.topic, 'ShardKey', m.shard_key, 'Tag', m.tag,
-            'Broker', m.broker, 'Queue', m.queue_id, 'Delivery', m.delivery, 'DeliverAt', m.deliver_at, 'DeliveredAt', m.delivered_at,
-            'Parked', m.parked, 'PendingReason', m.why) ORDER BY m.created_at, m.uniq_key)
-        FROM (SELECT coalesce(p.id, p.uniq_key) AS id, p.topic, p.shard_key, coalesce(p.tag, '') AS tag, '' AS broker, 0 AS queue_id,
-                'pending' AS delivery, NULL::timestamptz AS deliver_at, NULL::timestamptz AS delivered_at, false AS parked, '' AS why,
+    RETURN (SELECT json_agg(json_build_object(''ID'', m.id, ''MessageID'', m.uniq_key, ''Topic'', m.topic, ''ShardKey'', m.shard_key, ''Tag'', m.tag,
+            ''Broker'', m.broker, ''Queue'', m.queue_id, ''Delivery'', m.delivery, ''DeliverAt'', m.deliver_at, ''DeliveredAt'', m.delivered_at,
+            ''Parked'', m.parked, ''PendingReason'', m.why) ORDER BY m.created_at, m.uniq_key)
+        FROM (SELECT coalesce(p.id, p.uniq_key) AS id, p.topic, p.shard_key, coalesce(p.tag, '''') AS tag, '''' AS broker, 0 AS queue_id,
+                ''pending'' AS delivery, NULL::timestamptz AS deliver_at, NULL::timestamptz AS delivered_at, false AS parked, '''' AS why,
                 p.created_at, p.uniq_key
             FROM txsvc.published p WHERE p.parent = owner_id COLLATE "default"
                 AND (NOT p.reserved OR (SELECT t.parent FROM txsvc.transactions t WHERE t.id = p.id) IS NULL)
             UNION ALL
             SELECT t.id, t.topic, t.shard_key, t.tag, t.broker, t.queue_id,
                 t.delivery, coalesce(t.requested_at, t.deliver_at), t.delivered_at,
-                coalesce(t.lease_until = 'infinity', false), left(coalesce(t.last_error, ''), 1000),
+                coalesce(t.lease_until = ''infinity'', false), left(coalesce(t.last_error, ''''), 1000),
                 t.created_at, t.uniq_key
             FROM txsvc.transactions t WHERE t.parent = owner_id COLLATE "default") AS m);
-END $function$;
+END ';
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.grant_publish(publisher name)
  RETURNS void
  LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
 AS $function$
 DECLARE
     call regprocedure;
 BEGIN
-    EXECUTE format('GRANT USAGE ON SCHEMA txsvc TO %I', publisher);
-    FOR call IN SELECT oid FROM pg_proc WHERE pronamespace = 'txsvc'::regnamespace
-            AND proname IN ('publish', 'publish_as', 'schedule', 'schedule_as', 'cancel', 'cancel_as') LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %I', call, publisher);
+    EXECUTE format(''GRANT USAGE ON SCHEMA txsvc TO !0025I'', publisher);
+    FOR call IN SELECT oid FROM pg_proc WHERE pronamespace = ''txsvc''::regnamespace
+            AND proname IN (''publish'', ''publish_as'', ''schedule'', ''schedule_as'', ''cancel'', ''cancel_as'') LOOP
+        EXECUTE format(''GRANT EXECUTE ON FUNCTION !0025s TO !0025I'', call, publisher);
     END LOOP;
 END $function$;
+');
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.grant_publish(publisher name, tenant text, topics text[] DEFAULT NULL::text[])
  RETURNS void
  LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
 AS $function$
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = publisher) THEN
-        RAISE EXCEPTION 'txsvc.grant_publish: there is no role %', publisher
-            USING ERRCODE = 'undefined_object';
-    ELSIF tenant !~ '^[a-z0-9][a-z0-9._-]{0,62}$' THEN
-        RAISE EXCEPTION 'txsvc.grant_publish: tenant must have 1 to 63 characters of a-z 0-9 . _ -, and begin with a letter or digit'
-            USING ERRCODE = 'invalid_parameter_value';
+        RAISE EXCEPTION ''txsvc.grant_publish: there is no role !0025'', publisher
+            USING ERRCODE = ''undefined_object'';
+    ELSIF tenant !0021~ ''^[a-z0-9][a-z0-9._-]!007B0,62}$'' THEN
+        RAISE EXCEPTION ''txsvc.grant_publish: tenant must have 1 to 63 characters of a-z 0-9 . _ -, and begin with a letter or digit''
+            USING ERRCODE = ''invalid_parameter_value'';
     ELSIF cardinality(topics) = 0 OR array_position(topics, NULL) IS NOT NULL THEN
-        RAISE EXCEPTION 'txsvc.grant_publish: topics must not be empty or contain null'
-            USING ERRCODE = 'invalid_parameter_value';
+        RAISE EXCEPTION ''txsvc.grant_publish: topics must not be empty or contain null''
+            USING ERRCODE = ''invalid_parameter_value'';
     END IF;
 
     -- The privilege on the domain marks the role as bound; see txsvc.apply_binding.
     DELETE FROM txsvc.publishers WHERE name = publisher;
     IF txsvc.was_bound(publisher) THEN
-        EXECUTE format('REVOKE ALL ON DOMAIN txsvc.bound_publisher FROM %I CASCADE', publisher);
+        EXECUTE format(''REVOKE ALL ON DOMAIN txsvc.bound_publisher FROM !0025I CASCADE'', publisher);
     END IF;
 
     IF tenant IS NOT NULL OR topics IS NOT NULL THEN
-        IF has_table_privilege(publisher, 'txsvc.published', 'INSERT') THEN
-            RAISE EXCEPTION 'txsvc.grant_publish: the role % can write the tables of txsvc, so no binding would hold',
+        IF has_table_privilege(publisher, ''txsvc.published'', ''INSERT'') THEN
+            RAISE EXCEPTION ''txsvc.grant_publish: the role !0025 can write the tables of txsvc, so no binding would hold'',
                 publisher
-                USING ERRCODE = 'invalid_parameter_value', HINT = 'Give the program a role of its own.';
+                USING ERRCODE = ''invalid_parameter_value'', HINT = ''Give the program a role of its own.'';
         END IF;
         INSERT INTO txsvc.publishers VALUES (publisher, tenant, topics);
-        EXECUTE format('GRANT USAGE ON DOMAIN txsvc.bound_publisher TO %I WITH GRANT OPTION', publisher);
+        EXECUTE format(''GRANT USAGE ON DOMAIN txsvc.bound_publisher TO !0025I WITH GRANT OPTION'', publisher);
         PERFORM txsvc.check_tenant(tenant, NULL); -- records the tenant
     END IF;
 
     PERFORM txsvc.grant_publish(publisher);
 END $function$;
+');
 
 CREATE OR REPLACE FUNCTION txsvc.grant_publish(publisher name, topics text[])
  RETURNS void
  LANGUAGE sql
-AS $function$SELECT txsvc.grant_publish($1, NULL, $2)$function$;
+AS 'SELECT txsvc.grant_publish($1, NULL, $2)';
 
 CREATE OR REPLACE FUNCTION txsvc.hold_line_by_row(line bigint)
  RETURNS boolean
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 BEGIN
     PERFORM pg_advisory_xact_lock_shared(7819002, 0); -- tells txsvc.take_line in other sessions to look for rows
     IF txsvc.insert_held_line(line) THEN
         -- One expression takes and releases the lock, so that no cancellation can come in between.
         IF (CASE WHEN pg_try_advisory_lock(line) THEN NOT pg_advisory_unlock(line) ELSE true END) THEN
-            RAISE SQLSTATE 'TX015';
+            RAISE SQLSTATE ''TX015'';
         END IF;
     END IF;
     RETURN true;
-EXCEPTION WHEN SQLSTATE 'TX015' THEN
+EXCEPTION WHEN SQLSTATE ''TX015'' THEN
     RETURN false;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.insert_held_line(wanted bigint)
  RETURNS boolean
@@ -1074,10 +1100,10 @@ CREATE OR REPLACE FUNCTION txsvc.insert_held_line(wanted bigint)
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
  SET enable_tidscan TO 'on'
-AS $function$
+AS '
 DECLARE
-    setting text := 'txsvc.held_lines_' || (wanted & 255);
-    held    text := coalesce(current_setting(setting, true), '');
+    setting text := ''txsvc.held_lines_'' || (wanted & 255);
+    held    text := coalesce(current_setting(setting, true), '''');
     entry   text := lpad(to_hex(wanted), 17);
     address tid;
 BEGIN
@@ -1091,18 +1117,18 @@ BEGIN
 
     held := set_config(setting, held || entry, true);
     RETURN true;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.is_own_message(caller name, tenant text, topic text)
  RETURNS boolean
  LANGUAGE plpgsql
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 DECLARE
-    owner text := nullif(current_setting('txsvc.tenant', true), '');
+    owner text := nullif(current_setting(''txsvc.tenant'', true), '''');
 BEGIN
-    IF strpos(nullif(current_setting('txsvc.key_topics', true), ''), ',' || topic || ',') = 0 THEN
+    IF strpos(nullif(current_setting(''txsvc.key_topics'', true), ''''), '','' || topic || '','') = 0 THEN
         RETURN false;
     END IF;
 
@@ -1110,22 +1136,22 @@ BEGIN
         BEGIN
             owner := txsvc.apply_binding(caller, topic, owner, NULL);
             owner := txsvc.apply_binding(session_user, topic, owner, NULL);
-        EXCEPTION WHEN SQLSTATE 'TX030' THEN
+        EXCEPTION WHEN SQLSTATE ''TX030'' THEN
             RETURN false;
         END;
     END IF;
 
     RETURN owner IS NOT DISTINCT FROM tenant;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.line_lock(seed bigint, shard_key text)
  RETURNS bigint
  LANGUAGE plpgsql
  IMMUTABLE STRICT
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 DECLARE
-    bytes bytea := convert_to(shard_key, 'UTF8');
+    bytes bytea := convert_to(shard_key, ''UTF8'');
     high  bigint := (seed >> 32) & 4294967295;
     low   bigint := seed & 4294967295;
 BEGIN
@@ -1135,29 +1161,29 @@ BEGIN
         low := (low * 435) & 4294967295;
     END LOOP;
     RETURN (high << 32) | low;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.may_be_lost()
  RETURNS boolean
  LANGUAGE plpgsql
-AS $function$
+AS '
 BEGIN
-    RETURN current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
+    RETURN current_setting(''synchronous_standby_names'') <> '''' AND current_setting(''synchronous_commit'') NOT IN (''off'', ''local'')
         OR coalesce(pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn(), true);
 EXCEPTION WHEN OTHERS THEN
     RETURN true;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.may_notify()
  RETURNS boolean
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 BEGIN
-    RETURN current_setting('max_prepared_transactions') = '0' AND pg_notification_queue_usage() < 0.5;
+    RETURN current_setting(''max_prepared_transactions'') = ''0'' AND pg_notification_queue_usage() < 0.5;
 EXCEPTION WHEN insufficient_privilege OR feature_not_supported THEN
     RETURN false;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.message_id(origin bytea, place bigint, utc timestamp without time zone)
  RETURNS text
@@ -1169,54 +1195,54 @@ CREATE OR REPLACE FUNCTION txsvc.pending_since(since timestamp with time zone, i
  RETURNS SETOF txsvc.transactions
  LANGUAGE sql
  STABLE
-AS $function$
+AS '
     SELECT t.* FROM pg_catalog.unnest(in_order) AS o (ordered), (VALUES (false), (true)) AS b (outbox), LATERAL (
         SELECT * FROM txsvc.transactions
-        WHERE delivery = 'pending' AND ordered = o.ordered AND outbox = b.outbox
-            AND lease_until BETWEEN since AND CASE WHEN parked THEN timestamptz 'infinity' ELSE '9999-01-01' END
+        WHERE delivery = ''pending'' AND ordered = o.ordered AND outbox = b.outbox
+            AND lease_until BETWEEN since AND CASE WHEN parked THEN timestamptz ''infinity'' ELSE ''9999-01-01'' END
         OFFSET 0) AS t
-$function$;
+';
 
 CREATE OR REPLACE FUNCTION txsvc.protect_audit()
  RETURNS trigger
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 BEGIN
-    IF pg_has_role((SELECT relowner FROM pg_class WHERE oid = TG_RELID), 'USAGE')
-            OR TG_OP = 'DELETE' AND OLD.at < clock_timestamp() - interval '89 days'
-            OR TG_OP = 'UPDATE' AND OLD.outcome = 'begun' AND to_jsonb(NEW) - 'outcome' - 'status' = to_jsonb(OLD) - 'outcome' - 'status' THEN
+    IF pg_has_role((SELECT relowner FROM pg_class WHERE oid = TG_RELID), ''USAGE'')
+            OR TG_OP = ''DELETE'' AND OLD.at < clock_timestamp() - interval ''89 days''
+            OR TG_OP = ''UPDATE'' AND OLD.outcome = ''begun'' AND to_jsonb(NEW) - ''outcome'' - ''status'' = to_jsonb(OLD) - ''outcome'' - ''status'' THEN
         RETURN NULL;
     END IF;
-    RAISE EXCEPTION 'only the owner of txsvc.audit can change a record, or delete it within 90 days' USING ERRCODE = 'insufficient_privilege';
-END $function$;
+    RAISE EXCEPTION ''only the owner of txsvc.audit can change a record, or delete it within 90 days'' USING ERRCODE = ''insufficient_privilege'';
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.publish(topic text, shard_key text, body bytea, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.publish_as(CURRENT_USER, $1, $2, $3, $4, $5, $6, $7, $8)$function$;
+AS 'SELECT txsvc.publish_as(CURRENT_USER, $1, $2, $3, $4, $5, $6, $7, $8)';
 
 CREATE OR REPLACE FUNCTION txsvc.publish(topic text, shard_key text, body json, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.publish_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3::text, 'UTF8'), $4, $5, $6, $7, $8)$function$;
+AS 'SELECT txsvc.publish_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3::text, ''UTF8''), $4, $5, $6, $7, $8)';
 
 CREATE OR REPLACE FUNCTION txsvc.publish(topic text, shard_key text, body jsonb, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.publish_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3::text, 'UTF8'), $4, $5, $6, $7, $8)$function$;
+AS 'SELECT txsvc.publish_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3::text, ''UTF8''), $4, $5, $6, $7, $8)';
 
 CREATE OR REPLACE FUNCTION txsvc.publish(topic text, shard_key text, body text, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.publish_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3, 'UTF8'), $4, $5, $6, $7, $8)$function$;
+AS 'SELECT txsvc.publish_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3, ''UTF8''), $4, $5, $6, $7, $8)';
 
 CREATE OR REPLACE FUNCTION txsvc.publish_as(caller txsvc.caller, topic text, shard_key text, body bytea, tag text, keys text[], properties jsonb, selector_arg jsonb, id text)
  RETURNS text
  LANGUAGE plpgsql
  SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 #variable_conflict use_variable
 DECLARE
     at       timestamptz := clock_timestamp();
@@ -1227,21 +1253,21 @@ DECLARE
     content  bytea;
 BEGIN
     IF id IS NOT NULL THEN
-        PERFORM txsvc.free_cancelled_id(caller, concat(admitted.owner || '/', id));
+        PERFORM txsvc.free_cancelled_id(caller, concat(admitted.owner || ''/'', id));
     END IF;
 
     IF admitted.in_order THEN
         PERFORM txsvc.take_line(txsvc.line_lock(admitted.seed, shard_key));
     END IF;
-    place := nextval('txsvc.line');
-    made := txsvc.message_id(admitted.origin, place, at AT TIME ZONE 'UTC');
+    place := nextval(''txsvc.line'');
+    made := txsvc.message_id(admitted.origin, place, at AT TIME ZONE ''UTC'');
 
     IF id IS NOT NULL OR admitted.owner IS NOT NULL THEN
-        message := concat(admitted.owner || '/', coalesce(id, made));
+        message := concat(admitted.owner || ''/'', coalesce(id, made));
     END IF;
     IF id IS NOT NULL THEN
         content := substring(sha256(convert_to(
-            jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg)::text, 'UTF8') || body) FROM 1 FOR 16);
+            jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg)::text, ''UTF8'') || body) FROM 1 FOR 16);
         IF NOT txsvc.reserve(message, made, admitted.owner, topic, shard_key, tag, keys, properties, content, at) THEN
             RETURN id;
         END IF;
@@ -1252,12 +1278,13 @@ BEGIN
         VALUES (topic, place, made, message, id IS NOT NULL, admitted.in_order, admitted.parent, admitted.owner, shard_key,
             tag, keys, properties, admitted.trace, selector_arg, body, at);
     IF admitted.notifies THEN
-        PERFORM pg_notify('txsvc_relay', '');
+        PERFORM pg_notify(''txsvc_relay'', '''');
     END IF;
 
     RETURN coalesce(id, made);
-END $function$;
+END ';
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.readable_settings(names text[])
  RETURNS SETOF text
  LANGUAGE plpgsql
@@ -1267,7 +1294,7 @@ DECLARE
 BEGIN
     FOREACH name IN ARRAY names LOOP
         BEGIN
-            IF current_setting(name, true) IS NOT NULL OR name LIKE '%.%' THEN
+            IF current_setting(name, true) IS NOT NULL OR name LIKE ''!0025.!0025'' THEN
                 RETURN NEXT name;
             END IF;
         EXCEPTION WHEN insufficient_privilege THEN
@@ -1275,37 +1302,42 @@ BEGIN
         END;
     END LOOP;
 END $function$;
+');
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.refuse_check(number integer)
  RETURNS void
  LANGUAGE plpgsql
 AS $function$
 BEGIN
-    RAISE EXCEPTION '%', number USING ERRCODE = 'TX014';
+    RAISE EXCEPTION ''!0025'', number USING ERRCODE = ''TX014'';
 END $function$;
+');
 
 CREATE OR REPLACE FUNCTION txsvc.refuse_missing_result()
  RETURNS json
  LANGUAGE plpgsql
-AS $function$
+AS '
 BEGIN
-    RAISE EXCEPTION 'the local transaction has no result, which the message needs (body: result)'
-        USING ERRCODE = 'TX013';
-END $function$;
+    RAISE EXCEPTION ''the local transaction has no result, which the message needs (body: result)''
+        USING ERRCODE = ''TX013'';
+END ';
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.refuse_result(bytes integer, most integer)
  RETURNS json
  LANGUAGE plpgsql
 AS $function$
 BEGIN
-    RAISE EXCEPTION 'the result has % bytes, at most % are allowed (result_limit)', bytes, most USING ERRCODE = 'TX013';
+    RAISE EXCEPTION ''the result has !0025 bytes, at most !0025 are allowed (result_limit)'', bytes, most USING ERRCODE = ''TX013'';
 END $function$;
+');
 
 CREATE OR REPLACE FUNCTION txsvc.require_new_id(wanted text, place bigint)
  RETURNS void
  LANGUAGE plpgsql
  SET enable_seqscan TO 'off'
-AS $function$
+AS '
 BEGIN
     IF place IS NOT NULL THEN
         PERFORM FROM txsvc.published p
@@ -1317,61 +1349,61 @@ BEGIN
     END IF;
 
     IF FOUND THEN
-        RAISE EXCEPTION 'txsvc: a request is repeated, and gets its stored answer'
-            USING ERRCODE = 'unique_violation', SCHEMA = 'txsvc', TABLE = 'transactions';
+        RAISE EXCEPTION ''txsvc: a request is repeated, and gets its stored answer''
+            USING ERRCODE = ''unique_violation'', SCHEMA = ''txsvc'', TABLE = ''transactions'';
     END IF;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.reserve(message text, uniq_key text, owner text, topic text, shard_key text, tag text, keys text[], properties jsonb, content bytea, at timestamp with time zone)
  RETURNS boolean
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 #variable_conflict use_column
 DECLARE
     known  record;
     chosen text := substr(message, coalesce(length(owner) + 2, 1)); -- without the tenant
 BEGIN
     -- A generated id has no row here while its message waits, so it is recognized by its beginning.
-    IF length(chosen) = 32 AND EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, 'hex')) = left(chosen, 12))
+    IF length(chosen) = 32 AND EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, ''hex'')) = left(chosen, 12))
             AND NOT EXISTS (SELECT FROM txsvc.transactions t WHERE t.id = message AND t.deliver_at IS NOT NULL) THEN
-        RAISE EXCEPTION 'txsvc.publish: id was generated for another message' USING ERRCODE = 'TX028';
+        RAISE EXCEPTION ''txsvc.publish: id was generated for another message'' USING ERRCODE = ''TX028'';
     END IF;
     -- ON CONFLICT DO UPDATE would lock the row of a repeated message until the caller ends, and so hold up its whole topic.
     LOOP
         INSERT INTO txsvc.transactions (id, kind, state, delivery, tenant, topic, shard_key, tag, keys, properties, fingerprint, broker, queue_id, selector, reason,
                 uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox)
-            VALUES (message, 'txsvc.publish', 'committed', 'pending', reserve.owner, reserve.topic, reserve.shard_key, coalesce(reserve.tag, ''), reserve.keys,
-                reserve.properties, reserve.content, '', -1, '', '', reserve.uniq_key, -1, -1, reserve.at, reserve.at, true)
+            VALUES (message, ''txsvc.publish'', ''committed'', ''pending'', reserve.owner, reserve.topic, reserve.shard_key, coalesce(reserve.tag, ''''), reserve.keys,
+                reserve.properties, reserve.content, '''', -1, '''', '''', reserve.uniq_key, -1, -1, reserve.at, reserve.at, true)
             ON CONFLICT (id) DO NOTHING;
         EXIT WHEN FOUND;
         -- The message replaces an abandoned row, or one that this transaction has cancelled. Half messages that the old row has fenced stay fenced.
-        UPDATE txsvc.transactions t SET kind = 'txsvc.publish', state = 'committed', delivery = 'pending', tenant = reserve.owner, topic = reserve.topic,
-                shard_key = reserve.shard_key, tag = coalesce(reserve.tag, ''), keys = reserve.keys, properties = reserve.properties, fingerprint = reserve.content,
-                broker = '', queue_id = -1, uniq_key = reserve.uniq_key, commit_log_offset = -1, queue_offset = -1, created_at = reserve.at,
+        UPDATE txsvc.transactions t SET kind = ''txsvc.publish'', state = ''committed'', delivery = ''pending'', tenant = reserve.owner, topic = reserve.topic,
+                shard_key = reserve.shard_key, tag = coalesce(reserve.tag, ''''), keys = reserve.keys, properties = reserve.properties, fingerprint = reserve.content,
+                broker = '''', queue_id = -1, uniq_key = reserve.uniq_key, commit_log_offset = -1, queue_offset = -1, created_at = reserve.at,
                 decided_at = reserve.at, outbox = true, abandoned = false, cancelled_in = NULL, deliver_at = NULL, requested_at = NULL,
                 parent = NULL, body = NULL, ordered = false, attempts = 0, resent_at = NULL
             WHERE t.id = message AND (t.abandoned OR t.cancelled_in = pg_current_xact_id_if_assigned());
         EXIT WHEN FOUND;
         SELECT t.kind, t.fingerprint INTO known FROM txsvc.transactions t WHERE t.id = message;
         CONTINUE WHEN NOT FOUND; -- retention has just removed the row
-        IF known.kind = 'txsvc.publish' AND known.fingerprint = content THEN
+        IF known.kind = ''txsvc.publish'' AND known.fingerprint = content THEN
             RETURN false;
         END IF;
-        RAISE EXCEPTION 'txsvc.publish: id belongs to another message or transaction already' USING ERRCODE = 'TX028';
+        RAISE EXCEPTION ''txsvc.publish: id belongs to another message or transaction already'' USING ERRCODE = ''TX028'';
     END LOOP;
     RETURN true;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.restore_settings()
  RETURNS void
  LANGUAGE plpgsql
-AS $function$
+AS '
 DECLARE
-    saved text[] := nullif(current_setting('txsvc.saved_values', true), '');
-    saved_role text := current_setting('role');
-    -- A user's RESET ALL removes the note, too.
-    resets_all boolean := current_setting('txsvc.resets_all', true) IS DISTINCT FROM 'false';
+    saved text[] := nullif(current_setting(''txsvc.saved_values'', true), '''');
+    saved_role text := current_setting(''role'');
+    -- A user''s RESET ALL removes the note, too.
+    resets_all boolean := current_setting(''txsvc.resets_all'', true) IS DISTINCT FROM ''false'';
 BEGIN
     IF resets_all THEN
         RESET ALL;
@@ -1383,129 +1415,132 @@ BEGIN
         -- The pooler may have made the setting with the rights of the login role.
         RESET ROLE;
         PERFORM set_config(saved[i][1], saved[i][2], false);
-        PERFORM set_config('role', saved_role, false);
+        PERFORM set_config(''role'', saved_role, false);
     END LOOP;
-END $function$;
+END ';
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.restrict_service(service name)
  RETURNS void
  LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
 AS $function$
 DECLARE
     own regclass;
 BEGIN
-    FOR own IN SELECT oid FROM pg_class WHERE relnamespace = 'txsvc'::regnamespace AND NOT pg_has_role(service, relowner, 'USAGE')
-            AND relname IN ('api_keys', 'publishers', 'migrations_core', 'migrations_example') LOOP
-        EXECUTE format('REVOKE INSERT, UPDATE, DELETE, TRUNCATE, TRIGGER ON %s FROM %I', own, service);
+    FOR own IN SELECT oid FROM pg_class WHERE relnamespace = ''txsvc''::regnamespace AND NOT pg_has_role(service, relowner, ''USAGE'')
+            AND relname IN (''api_keys'', ''publishers'', ''migrations_core'', ''migrations_example'') LOOP
+        EXECUTE format(''REVOKE INSERT, UPDATE, DELETE, TRUNCATE, TRIGGER ON !0025s FROM !0025I'', own, service);
     END LOOP;
-    IF NOT pg_has_role(service, (SELECT relowner FROM pg_class WHERE oid = 'txsvc.audit'::regclass), 'USAGE') THEN
-        EXECUTE format('REVOKE TRUNCATE, TRIGGER ON txsvc.audit FROM %I', service);
+    IF NOT pg_has_role(service, (SELECT relowner FROM pg_class WHERE oid = ''txsvc.audit''::regclass), ''USAGE'') THEN
+        EXECUTE format(''REVOKE TRUNCATE, TRIGGER ON txsvc.audit FROM !0025I'', service);
     END IF;
 END $function$;
+');
 
 CREATE OR REPLACE FUNCTION txsvc.revision()
  RETURNS text
  LANGUAGE plpgsql
  STABLE
-AS $function$
+AS '
 BEGIN
-    RETURN pg_catalog.concat_ws(' ', pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time())::bigint,
-        pg_catalog.pg_relation_filenode('txsvc.line'), (SELECT last_value + is_called::int FROM txsvc.revivals));
-END $function$;
+    RETURN pg_catalog.concat_ws('' '', pg_catalog.date_part(''epoch'', pg_catalog.pg_postmaster_start_time())::bigint,
+        pg_catalog.pg_relation_filenode(''txsvc.line''), (SELECT last_value + is_called::int FROM txsvc.revivals));
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.save_settings(resets_all boolean, names text[] DEFAULT '{}'::text[])
  RETURNS void
  LANGUAGE plpgsql
-AS $function$
+AS '
 DECLARE
     name text;
-    saved text[] := '{}'; -- pairs of a name and a value
+    saved text[] := ''{}''; -- pairs of a name and a value
     ignored text;
 BEGIN
     IF resets_all THEN
-        names := names || ARRAY(SELECT s.name FROM pg_show_all_settings() AS s WHERE s.source = 'session');
+        names := names || ARRAY(SELECT s.name FROM pg_show_all_settings() AS s WHERE s.source = ''session'');
     END IF;
 
     FOREACH name IN ARRAY names LOOP
         -- These settings belong to the transaction in which this function runs.
-        CONTINUE WHEN name IN ('transaction_isolation', 'transaction_read_only', 'transaction_deferrable');
+        CONTINUE WHEN name IN (''transaction_isolation'', ''transaction_read_only'', ''transaction_deferrable'');
 
         saved := saved || ARRAY[[name, current_setting(name, true)]];
     END LOOP;
 
-    ignored := set_config('txsvc.saved_role', current_setting('role'), false);
-    ignored := set_config('txsvc.resets_all', resets_all::text, false);
-    ignored := set_config('txsvc.saved_values', saved::text, false);
-END $function$;
+    ignored := set_config(''txsvc.saved_role'', current_setting(''role''), false);
+    ignored := set_config(''txsvc.resets_all'', resets_all::text, false);
+    ignored := set_config(''txsvc.saved_values'', saved::text, false);
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body anycompatible, deliver_at interval, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.schedule($1, $2, $3, pg_catalog.clock_timestamp() + $4, $5, $6, $7, $8, $9)$function$;
+AS 'SELECT txsvc.schedule($1, $2, $3, pg_catalog.clock_timestamp() + $4, $5, $6, $7, $8, $9)';
 
 CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body bytea, deliver_at timestamp with time zone, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.schedule_as(CURRENT_USER, $1, $2, $3, $4, $5, $6, $7, $8, $9)$function$;
+AS 'SELECT txsvc.schedule_as(CURRENT_USER, $1, $2, $3, $4, $5, $6, $7, $8, $9)';
 
 CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body json, deliver_at timestamp with time zone, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.schedule_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3::text, 'UTF8'), $4, $5, $6, $7, $8, $9)$function$;
+AS 'SELECT txsvc.schedule_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3::text, ''UTF8''), $4, $5, $6, $7, $8, $9)';
 
 CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body jsonb, deliver_at timestamp with time zone, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.schedule_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3::text, 'UTF8'), $4, $5, $6, $7, $8, $9)$function$;
+AS 'SELECT txsvc.schedule_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3::text, ''UTF8''), $4, $5, $6, $7, $8, $9)';
 
 CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body text, deliver_at timestamp with time zone, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.schedule_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3, 'UTF8'), $4, $5, $6, $7, $8, $9)$function$;
+AS 'SELECT txsvc.schedule_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3, ''UTF8''), $4, $5, $6, $7, $8, $9)';
 
 CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body text, deliver_at txsvc.time_text, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
-AS $function$SELECT txsvc.schedule($1, $2, $3, pg_catalog.split_part($4, '[', 1)::timestamptz, $5, $6, $7, $8, $9)$function$;
+AS 'SELECT txsvc.schedule($1, $2, $3, pg_catalog.split_part($4, ''['', 1)::timestamptz, $5, $6, $7, $8, $9)';
 
+CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.schedule_as(caller txsvc.caller, topic text, shard_key text, body bytea, deliver_at timestamp with time zone, tag text, keys text[], properties jsonb, selector_arg jsonb, id text)
  RETURNS text
  LANGUAGE plpgsql
  SECURITY DEFINER
- SET search_path TO 'pg_catalog', 'pg_temp'
- SET enable_seqscan TO 'off'
- SET jit TO 'off'
+ SET search_path TO ''pg_catalog'', ''pg_temp''
+ SET enable_seqscan TO ''off''
+ SET jit TO ''off''
 AS $function$
 #variable_conflict use_variable
 DECLARE
     admitted record := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id);
     at       timestamptz := clock_timestamp();
-    place    bigint := nextval('txsvc.line');
-    chosen   text := coalesce(id, txsvc.message_id(admitted.origin, place, at AT TIME ZONE 'UTC'));
-    message  text := concat(admitted.owner || '/', chosen);
+    place    bigint := nextval(''txsvc.line'');
+    chosen   text := coalesce(id, txsvc.message_id(admitted.origin, place, at AT TIME ZONE ''UTC''));
+    message  text := concat(admitted.owner || ''/'', chosen);
     content  bytea;
-    past     timestamptz := CASE WHEN deliver_at < at THEN greatest(deliver_at, '0001-01-02Z') END; -- the API has no earlier times
+    past     timestamptz := CASE WHEN deliver_at < at THEN greatest(deliver_at, ''0001-01-02Z'') END; -- the API has no earlier times
     outcome  text;
 BEGIN
     IF deliver_at IS NULL OR NOT isfinite(deliver_at) THEN
-        RAISE EXCEPTION 'txsvc.schedule: deliver_at must not be null or infinite' USING ERRCODE = 'TX031';
-    ELSIF deliver_at > at + interval '87673 hours' THEN -- with three leap days, and an hour of daylight saving
-        RAISE EXCEPTION 'txsvc.schedule: deliver_at must be at most ten years from now' USING ERRCODE = 'TX031';
+        RAISE EXCEPTION ''txsvc.schedule: deliver_at must not be null or infinite'' USING ERRCODE = ''TX031'';
+    ELSIF deliver_at > at + interval ''87673 hours'' THEN -- with three leap days, and an hour of daylight saving
+        RAISE EXCEPTION ''txsvc.schedule: deliver_at must be at most ten years from now'' USING ERRCODE = ''TX031'';
     END IF;
     deliver_at := greatest(deliver_at, at);
 
     IF length(id) = 32 THEN
-        IF EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, 'hex')) = left(id, 12))
+        IF EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, ''hex'')) = left(id, 12))
                 AND NOT EXISTS (SELECT FROM txsvc.transactions t WHERE t.id = message AND t.deliver_at IS NOT NULL) THEN
-            RAISE EXCEPTION 'txsvc.schedule: id was generated for another message' USING ERRCODE = 'TX028';
+            RAISE EXCEPTION ''txsvc.schedule: id was generated for another message'' USING ERRCODE = ''TX028'';
         END IF;
     END IF;
 
     -- The time is no part of the content, so a retry keeps the first time. The
     -- first word keeps txsvc.publish from taking the row for its own message.
     content := substring(sha256(convert_to(
-        jsonb_build_array('schedule', topic, shard_key, tag, keys, properties, selector_arg)::text, 'UTF8') || body) FROM 1 FOR 16);
+        jsonb_build_array(''schedule'', topic, shard_key, tag, keys, properties, selector_arg)::text, ''UTF8'') || body) FROM 1 FOR 16);
 
     IF id IS NOT NULL THEN
         PERFORM txsvc.free_cancelled_id(caller, message);
@@ -1514,42 +1549,43 @@ BEGIN
     INSERT INTO txsvc.transactions (id, kind, state, delivery, tenant, topic, shard_key, tag, keys, properties, fingerprint,
             broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
             created_at, deliver_at, requested_at, line, parent, traceparent, selector_arg, body)
-        VALUES (message, 'txsvc.publish', 'committed', 'scheduled', admitted.owner, topic, shard_key, coalesce(tag, ''), keys, properties, content,
-            '', -1, '', '', '', -1, -1, true,
+        VALUES (message, ''txsvc.publish'', ''committed'', ''scheduled'', admitted.owner, topic, shard_key, coalesce(tag, ''''), keys, properties, content,
+            '''', -1, '''', '''', '''', -1, -1, true,
             at, deliver_at, past, place, admitted.parent, admitted.trace, selector_arg, body)
         ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
 
     -- txsvc.reserve tells a retry from another message, and takes over a row whose id is free.
     IF NOT FOUND THEN
-        IF NOT txsvc.reserve(message, '', admitted.owner, topic, shard_key, tag, keys, properties, content, at) THEN
+        IF NOT txsvc.reserve(message, '''', admitted.owner, topic, shard_key, tag, keys, properties, content, at) THEN
             SELECT t.delivery INTO outcome FROM txsvc.transactions t WHERE t.id = message;
-            IF outcome = 'none' THEN
-                RAISE WARNING 'txsvc.schedule: the message with this id stays cancelled; to send it, call txsvc.cancel and then txsvc.schedule in one transaction'
-                    USING ERRCODE = '01TX1';
-            ELSIF outcome <> 'scheduled' AND past IS NULL THEN
-                RAISE WARNING 'txsvc.schedule: the message with this id is already sent or on its way; to send another one, use a new id'
-                    USING ERRCODE = '01TX1';
+            IF outcome = ''none'' THEN
+                RAISE WARNING ''txsvc.schedule: the message with this id stays cancelled; to send it, call txsvc.cancel and then txsvc.schedule in one transaction''
+                    USING ERRCODE = ''01TX1'';
+            ELSIF outcome <> ''scheduled'' AND past IS NULL THEN
+                RAISE WARNING ''txsvc.schedule: the message with this id is already sent or on its way; to send another one, use a new id''
+                    USING ERRCODE = ''01TX1'';
             END IF;
             RETURN chosen;
         END IF;
-        UPDATE txsvc.transactions t SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, requested_at = past, line = place,
+        UPDATE txsvc.transactions t SET delivery = ''scheduled'', decided_at = NULL, deliver_at = deliver_at, requested_at = past, line = place,
                 parent = admitted.parent, traceparent = admitted.trace, selector_arg = selector_arg, body = body
             WHERE t.id = message;
     END IF;
 
-    IF past < at - interval '10 minutes' THEN
-        RAISE WARNING 'txsvc.schedule: deliver_at is more than ten minutes in the past, so the message is sent now'
-            USING ERRCODE = '01TX2', DETAIL = format('The time is %s.', past),
-                HINT = format('A time without a zone is read in the time zone %s. Pass an interval, or a time with its zone.', current_setting('TimeZone'));
+    IF past < at - interval ''10 minutes'' THEN
+        RAISE WARNING ''txsvc.schedule: deliver_at is more than ten minutes in the past, so the message is sent now''
+            USING ERRCODE = ''01TX2'', DETAIL = format(''The time is !0025s.'', past),
+                HINT = format(''A time without a zone is read in the time zone !0025s. Pass an interval, or a time with its zone.'', current_setting(''TimeZone''));
     END IF;
 
     -- An idle service finds later messages in time by itself.
-    IF admitted.notifies AND deliver_at < at + interval '1 minute' THEN
-        PERFORM pg_notify('txsvc_relay', '');
+    IF admitted.notifies AND deliver_at < at + interval ''1 minute'' THEN
+        PERFORM pg_notify(''txsvc_relay'', '''');
     END IF;
 
     RETURN chosen;
 END $function$;
+');
 
 CREATE OR REPLACE FUNCTION txsvc.sending_topics()
  RETURNS TABLE(topic text, until timestamp with time zone)
@@ -1558,7 +1594,7 @@ CREATE OR REPLACE FUNCTION txsvc.sending_topics()
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_sort TO 'off'
  SET jit TO 'off'
-AS $function$
+AS '
 BEGIN
     RETURN QUERY WITH RECURSIVE newest AS (
             (SELECT s.topic, s.until, s.places IS NOT NULL AS busy FROM txsvc.sending s
@@ -1568,50 +1604,50 @@ BEGIN
                 SELECT s.topic, s.until, s.places IS NOT NULL FROM txsvc.sending s WHERE s.topic < n.topic
                 ORDER BY s.topic DESC, s.batch DESC LIMIT 1) AS next)
         SELECT n.topic, CASE WHEN n.busy THEN n.until END FROM newest n;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.skip_known_sender()
  RETURNS trigger
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+AS '
 BEGIN
     IF EXISTS (SELECT FROM txsvc.senders WHERE topic = NEW.topic) THEN
         RETURN NULL;
     END IF;
     RETURN NEW;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.swap_cancel_note(message text, noted boolean)
  RETURNS boolean
  LANGUAGE plpgsql
-AS $function$
+AS '
 DECLARE
     hash      bigint := hashtextextended(message COLLATE "C", 0);
-    setting   text := 'txsvc.cancelled_' || (hash & 63)::text;
-    note      text := '<' || to_hex(hash) || '>';
-    notes     text := coalesce(current_setting(setting, true), '');
+    setting   text := ''txsvc.cancelled_'' || (hash & 63)::text;
+    note      text := ''<'' || to_hex(hash) || ''>'';
+    notes     text := coalesce(current_setting(setting, true), '''');
     was_noted boolean := strpos(notes, note) > 0;
 BEGIN
     IF noted <> was_noted THEN
-        PERFORM set_config(setting, CASE WHEN noted THEN notes || note ELSE replace(notes, note, '') END, true);
+        PERFORM set_config(setting, CASE WHEN noted THEN notes || note ELSE replace(notes, note, '''') END, true);
     END IF;
 
     RETURN was_noted;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.take_line(line bigint)
  RETURNS void
  LANGUAGE plpgsql
-AS $function$
+AS '
 DECLARE
-    locked text := coalesce(pg_catalog.current_setting('txsvc.locked_lines', true), '');
+    locked text := coalesce(pg_catalog.current_setting(''txsvc.locked_lines'', true), '''');
     entry  text := pg_catalog.lpad(pg_catalog.to_hex(line), 17);
     unused text; -- an assignment costs less than PERFORM
 BEGIN
     IF pg_catalog.strpos(locked, entry) = 0 THEN
         IF pg_catalog.octet_length(locked) < 64 * 17 THEN
-            unused := pg_catalog.set_config('txsvc.locked_lines', locked || entry, true);
+            unused := pg_catalog.set_config(''txsvc.locked_lines'', locked || entry, true);
         ELSIF txsvc.hold_line_by_row(line) THEN
             RETURN;
         END IF;
@@ -1620,7 +1656,7 @@ BEGIN
     IF (CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0) THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END) THEN
         PERFORM txsvc.insert_held_line(line);
     END IF;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.trim_history()
  RETURNS trigger
@@ -1628,21 +1664,21 @@ CREATE OR REPLACE FUNCTION txsvc.trim_history()
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
  SET jit TO 'off'
-AS $function$
+AS '
 BEGIN
     DELETE FROM txsvc.history h
         WHERE h.transaction_id = NEW.transaction_id AND h.n <= (
             SELECT o.n FROM txsvc.history o WHERE o.transaction_id = NEW.transaction_id
             ORDER BY o.n DESC OFFSET 100 LIMIT 1);
     RETURN NULL;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.try_lines(lines bigint[])
  RETURNS bigint[]
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET lock_timeout TO '1'
-AS $function$
+AS '
 DECLARE
     busy bigint[] := ARRAY(SELECT l FROM unnest(lines) AS l WHERE NOT pg_try_advisory_xact_lock(l));
     line bigint;
@@ -1662,16 +1698,16 @@ BEGIN
     END LOOP;
 
     RETURN busy;
-END $function$;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.was_bound(publisher name)
  RETURNS boolean
  LANGUAGE sql
  STABLE
-AS $function$
-    SELECT pg_catalog.has_type_privilege($1, 'txsvc.bound_publisher'::regtype::oid, 'USAGE WITH GRANT OPTION')
-        AND NOT pg_catalog.has_table_privilege($1, 'txsvc.published'::regclass::oid, 'INSERT')
-$function$;
+AS '
+    SELECT pg_catalog.has_type_privilege($1, ''txsvc.bound_publisher''::regtype::oid, ''USAGE WITH GRANT OPTION'')
+        AND NOT pg_catalog.has_table_privilege($1, ''txsvc.published''::regclass::oid, ''INSERT'')
+';
 
 --
 -- Views
@@ -1844,15 +1880,17 @@ REVOKE EXECUTE ON FUNCTION txsvc.swap_cancel_note(text, boolean) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.was_bound(name) FROM PUBLIC;
 
-DO $$
+DROP PROCEDURE txsvc.run_escaped;
+
+DO '
 BEGIN
     BEGIN
         CREATE ROLE txsvc_publisher NOLOGIN;
     EXCEPTION WHEN duplicate_object OR unique_violation OR insufficient_privilege THEN
         NULL;
     END;
-    PERFORM txsvc.grant_publish(rolname) FROM pg_catalog.pg_roles WHERE rolname = 'txsvc_publisher';
-END $$;
+    PERFORM txsvc.grant_publish(rolname) FROM pg_catalog.pg_roles WHERE rolname = ''txsvc_publisher'';
+END';
 
 --
 -- Rows
@@ -1861,6 +1899,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143}'::bigint[]), true;
+    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143]), true;
 
 RESET check_function_bodies;

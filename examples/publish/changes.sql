@@ -8,7 +8,7 @@ begin
     return null;
 exception when sqlstate 'TX000' then -- any mistake that txsvc.publish finds in a message
     insert into public.unpublished (source, content, reason) values (tg_table_name, change, sqlerrm);
-    raise warning 'a message is kept in the table unpublished: %', sqlerrm;
+    raise warning using message = 'a message is kept in the table unpublished: ' || sqlerrm;
     return null;
 end $$;
 revoke execute on function public.publish_change from public;

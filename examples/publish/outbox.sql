@@ -21,7 +21,7 @@ begin
             perform txsvc.publish(event.topic::text, coalesce(nullif(event.key::text, ''), event.id::text), coalesce(event.payload, 'null'));
         exception when sqlstate 'TX000' then -- any mistake that txsvc.publish finds in a message
             insert into public.unpublished (source, content, reason) values ('outbox', to_json(event), sqlerrm);
-            raise warning 'a message is kept in the table unpublished: %', sqlerrm;
+            raise warning using message = 'a message is kept in the table unpublished: ' || sqlerrm;
         end;
     end loop;
     return null;
