@@ -10,16 +10,31 @@ kinds:
     tag: placed
     local:
       sql:
+        - insert into shop.orders (id) values (@shard_key)
         - check: |
-            update shop.stock set available = available - (@payload->'quantity')::text::integer
-            where sku = @payload->>'sku' and available >= (@payload->'quantity')::text::integer
+            insert into shop.items (order_id, sku, quantity)
+            select @shard_key, item->>'sku', (item->'quantity')::text::integer
+            from jsonb_array_elements(@payload->'items') as item
             returning 1
+          reason: empty_basket
+          message: the order has no items
+        # Baskets that lock their stock in the same order cannot deadlock.
+        - &lock_stock |
+          select from shop.stock where sku in (select sku from shop.items where order_id = @shard_key)
+          order by sku for no key update
+        # One row would pass a check, so this check counts the reserved items.
+        - check: |
+            with basket as (
+              select sku, sum(quantity) as quantity from shop.items where order_id = @shard_key group by sku
+            ), reserved as (
+              update shop.stock s set available = s.available - b.quantity
+              from basket b where s.sku = b.sku and s.available >= b.quantity
+              returning 1
+            )
+            select 1 where (select count(*) from reserved) = (select count(*) from basket)
           reason: out_of_stock
-          message: the item is out of stock
-        - |
-          insert into shop.orders (id, sku, quantity)
-          values (@shard_key, @payload->>'sku', (@payload->'quantity')::text::integer)
-          returning status
+          message: an item is out of stock
+        - select status from shop.orders where id = @shard_key
     messages:
       - topic: shop-events
         tag: due
@@ -53,7 +68,8 @@ kinds:
         - check: update shop.orders set status = 'expired' where id = @shard_key and status = 'open' returning 1
           reason: not_open
           message: the order is paid or has expired
+        - *lock_stock
         - |
-          update shop.stock s set available = s.available + o.quantity
-          from shop.orders o where o.id = @shard_key and s.sku = o.sku
-          returning s.available
+          update shop.stock s set available = s.available + b.quantity
+          from (select sku, sum(quantity) as quantity from shop.items where order_id = @shard_key group by sku) b
+          where s.sku = b.sku

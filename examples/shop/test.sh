@@ -12,6 +12,10 @@ timers() { # ORDER
     where id = 'due-$1' and deliver_at between now() + interval '20 minutes' and now() + interval '30 minutes'"
 }
 
+stock() {
+  txsvc sql "select string_agg(sku || '=' || available, ' ' order by sku) || '.' from shop.stock" | tail -n 1
+}
+
 expect() { # GOT WANT
   [[ $1 == *"$2"* ]] || { echo "line ${BASH_LINENO[0]}: got $1, want $2" >&2; exit 1; }
 }
@@ -20,20 +24,26 @@ paid=paid-$$-$RANDOM
 unpaid=unpaid-$$-$RANDOM
 
 # A payment cancels the order's timer.
-expect "$(post orders "$paid" '{"sku": "tea", "quantity": 2}')" '"status":"open"'
+expect "$(post orders "$paid" '{"items": [{"sku": "tea", "quantity": 2}]}')" '"status":"open"'
 expect "$(timers "$paid")" '1 in 30 minutes'
 expect "$(post payments "$paid" '{"amount_minor": 900}')" '"timer_cancelled":true'
 expect "$(timers "$paid")" '0 in 30 minutes'
 expect "$(post expirations "$paid" '{}')" '"reason":"not_open"'
 
 # An unpaid order expires, and gives its items back.
-stock=$(txsvc sql "select available from shop.stock where sku = 'tea'" | tail -n 1)
-expect "$(post orders "$unpaid" '{"sku": "tea", "quantity": 3}')" '"status":"open"'
-expect "$(post expirations "$unpaid" '{}')" "\"available\":$stock}"
+before=$(stock)
+basket='{"items": [{"sku": "cup", "quantity": 4}, {"sku": "tea", "quantity": 3}, {"sku": "cup", "quantity": 6}]}'
+expect "$(post orders "$unpaid" "$basket")" '"status":"open"'
+expect "$(stock)" 'cup=0 '
+expect "$(post expirations "$unpaid" '{}')" '"state":"committed"'
+expect "$(stock)" "$before"
 expect "$(post payments "$unpaid" '{"amount_minor": 1350}')" '"reason":"not_open"'
 
-# A refused order leaves no timer.
-expect "$(post orders large '{"sku": "tea", "quantity": 1000}')" '"reason":"out_of_stock"'
+# One missing item refuses the whole basket, which leaves no reservation and no timer.
+basket='{"items": [{"sku": "tea", "quantity": 1}, {"sku": "cup", "quantity": 6}, {"sku": "cup", "quantity": 6}]}'
+expect "$(post orders large "$basket")" '"reason":"out_of_stock"'
+expect "$(post orders empty '{"items": []}')" '"reason":"empty_basket"'
+expect "$(stock)" "$before"
 expect "$(timers large)" '0 in 30 minutes'
 expect "$(post payments large '{"amount_minor": 1}')" '"reason":"no_such_order"'
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -22,12 +23,12 @@ const partlyGranted = `CREATE ROLE SERVICE LOGIN PASSWORD 'secret';
 	CREATE DOMAIN app.required AS text NOT NULL;
 	ALTER ROLE SERVICE SET search_path = app`
 
-// The check of a kind finds each right that its statements lack, and runs none
-// of them.
-func TestPrepareFindsMissingRights(t *testing.T) {
-	t.Parallel()
+// withServiceRole runs the statements with a new name in place of SERVICE, and
+// returns the database as that role sees it.
+func withServiceRole(t *testing.T, ddl string) (*pgtest.Env, *postgres.DB) {
+	t.Helper()
 	role := "service_" + strings.ToLower(rand.Text())
-	e := pgtest.New(t, pgtest.WithTables(strings.ReplaceAll(partlyGranted, "SERVICE", role)))
+	e := pgtest.New(t, pgtest.WithTables(strings.ReplaceAll(ddl, "SERVICE", role)))
 
 	service, err := url.Parse(e.URL)
 	if err != nil {
@@ -35,7 +36,30 @@ func TestPrepareFindsMissingRights(t *testing.T) {
 	}
 	service.User = url.UserPassword(role, "secret")
 	asService := pgtest.Env{T: t, URL: service.String()}
-	db := asService.NewReplicaStore().DB
+
+	return e, asService.NewReplicaStore().DB
+}
+
+// wantDenied checks the mistakes in a kind's SQL. A missing right is given by its
+// object, as in "table orders".
+func wantDenied(t *testing.T, db *postgres.DB, sql, want string) {
+	t.Helper()
+	mistakes, err := task.Prepare(t.Context(), db, pgtest.SQL(t, sql))
+
+	var got string
+	for _, m := range mistakes {
+		got += strings.TrimPrefix(m.Message, "permission denied for ")
+	}
+	if err != nil || got != want {
+		t.Errorf("%s: got %q (%v), want %q", sql, got, err, want)
+	}
+}
+
+// The check of a kind finds each right that its statements lack, and runs none
+// of them.
+func TestPrepareFindsMissingRights(t *testing.T) {
+	t.Parallel()
+	e, db := withServiceRole(t, partlyGranted)
 
 	for _, tc := range []struct{ sql, denied string }{
 		{`INSERT INTO granted VALUES (@id) RETURNING id`, ""},
@@ -50,15 +74,7 @@ func TestPrepareFindsMissingRights(t *testing.T) {
 		{`SELECT 1 / 0, @id::required; TABLE forgotten`, "table forgotten"},
 		{`SET LOCAL search_path = own; INSERT INTO shadowed VALUES (@id)`, ""},
 	} {
-		mistakes, err := task.Prepare(t.Context(), db, pgtest.SQL(t, tc.sql))
-
-		var got string
-		for _, m := range mistakes {
-			got += strings.TrimPrefix(m.Message, "permission denied for ")
-		}
-		if err != nil || got != tc.denied {
-			t.Errorf("%s: got %q (%v), want %q", tc.sql, got, err, tc.denied)
-		}
+		wantDenied(t, db, tc.sql, tc.denied)
 	}
 
 	e.Exec(`REVOKE SELECT ON pg_roles FROM PUBLIC`)
@@ -69,6 +85,45 @@ func TestPrepareFindsMissingRights(t *testing.T) {
 
 	if got := e.Count(`app.granted`); got != 0 {
 		t.Errorf("the check has written %d rows", got)
+	}
+}
+
+// withPolicy has a policy whose function fails until a statement has set the
+// tenant. The table failure has the function's SQLSTATE.
+const withPolicy = partlyGranted + `;
+	CREATE TABLE app.failure AS SELECT '' AS state;
+	CREATE FUNCTION app.tenant() RETURNS text LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$ BEGIN
+		IF coalesce(current_setting('app.tenant', true), '') = '' THEN
+			RAISE 'no tenant' USING ERRCODE = (SELECT state FROM app.failure);
+		END IF;
+		RETURN current_setting('app.tenant');
+	END $$;
+	CREATE DOMAIN app.own_tenant AS text CHECK (VALUE = app.tenant());
+	CREATE TABLE app.accounts (tenant text, n int); GRANT SELECT, UPDATE (n) ON app.accounts TO SERVICE;
+	ALTER TABLE app.accounts ENABLE ROW LEVEL SECURITY;
+	CREATE POLICY own ON app.accounts USING (tenant = app.tenant())`
+
+// An error of a user's function is no mistake of the kind, and hides none.
+func TestPrepareBesideAFailingFunction(t *testing.T) {
+	t.Parallel()
+	e, db := withServiceRole(t, withPolicy)
+
+	for _, state := range []string{"42501", "42P01", "P0001", "40001", "57014", "55P03", "08006"} {
+		e.Exec(`UPDATE app.failure SET state = $1`, state)
+
+		for sql, denied := range map[string]string{
+			`UPDATE accounts SET n = n + 1 RETURNING n`:          "",
+			`SELECT '{a}'::own_tenant[]`:                         "",
+			`WITH forgotten AS (TABLE accounts) TABLE forgotten`: "",
+			`DELETE FROM accounts`:                               "table accounts",
+			`SELECT FROM accounts, app.forgotten`:                "table forgotten",
+			`INSERT INTO forgotten SELECT n FROM accounts`:       "table forgotten",
+			`TABLE accounts; TABLE forgotten`:                    "table forgotten",
+			`SELECT FROM accounts, missing`:                      `relation "missing" does not exist`,
+			`SELECT '{'::jsonb FROM accounts`:                    "invalid input syntax for type json",
+		} {
+			wantDenied(t, db, `SELECT set_config('app.tenant', @tenant, true); `+sql, denied)
+		}
 	}
 }
 

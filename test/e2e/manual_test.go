@@ -116,6 +116,8 @@ func TestManualWithItsRoles(t *testing.T) {
 	t.Parallel()
 	in := newInstallation(t)
 	in.exec(manualOwner, `select txsvc.declare_topic('orders'); grant select on txsvc.unsent to shop;`)
+	in.exec(manualAdmin, `create table public.shipments (id int generated always as identity, customer text);
+		grant select, insert on public.shipments to shop;`)
 
 	for _, p := range manualPages {
 		for _, block := range sqlOf(t, p.page) {

@@ -22,6 +22,7 @@ func FuzzParse(f *testing.F) {
 		"\x00\xff@",
 		`select $1 $ $$ $$`,
 		`select cast(@payload->'a' as int), (e['n'])::int8 from jsonb_array_elements(@payload->-1) e`,
+		`with recursive a (n) as (select txsvc.publish()) cycle n set c using p, "b" as (table a) select from b`,
 	} {
 		f.Add(seed)
 	}

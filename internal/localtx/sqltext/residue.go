@@ -31,7 +31,7 @@ func residue(text string, tokens []token) (offset int, reason string) {
 			continue
 		}
 
-		name := functionName(text, t)
+		name := nameOf(text, t)
 		if why, ok := lastingFunctions[name]; ok {
 			return t.begin, name + why
 		}
@@ -41,20 +41,6 @@ func residue(text string, tokens []token) (offset int, reason string) {
 	}
 
 	return tokens[0].begin, residueOf(wordsOutside(text, tokens))
-}
-
-// functionName returns the name of a function as PostgreSQL reads it, or "" if the
-// token is not a name.
-func functionName(text string, t token) string {
-	name := text[t.begin:t.end]
-	switch {
-	case t.kind == word:
-		return strings.ToLower(name)
-	case t.kind == operand && strings.HasPrefix(name, `"`):
-		return strings.Trim(name, `"`)
-	default:
-		return ""
-	}
 }
 
 // argument returns the tokens of a call's n-th argument, counted from 0. tokens

@@ -1,7 +1,7 @@
 // Package sqltext reads the SQL of a local transaction: it splits the text into
 // statements and turns named parameters into PostgreSQL's positional ones. It
 // knows PostgreSQL's lexical rules (chapter 4.1, with
-// standard_conforming_strings on), not its grammar.
+// standard_conforming_strings on), and only a little of its grammar.
 //
 // A named parameter is written @name. In PostgreSQL, @ is also an operator
 // character, so @name is read as a parameter only where a token can begin:
@@ -63,8 +63,8 @@ func (e *Error) Error() string {
 // returns an *Error for a text without a statement, for unknown and positional
 // parameters, for unclosed quotes and parentheses, and for words that begin no
 // statement of PostgreSQL. It also refuses statements that begin or end
-// transactions, that cannot run inside one, or that leave something in the
-// session.
+// transactions, that cannot run inside one, that leave something in the
+// session, or in which PostgreSQL would skip a call of txsvc.publish.
 func Parse(sql string) ([]Statement, error) {
 	p, err := parse(sql)
 	if err != nil {
@@ -267,6 +267,9 @@ func (p *parser) finish() error {
 			return p.scanner.errorAt(d.begin, "%s", reason)
 		}
 		if offset, reason := residue(p.scanner.text, d.all); reason != "" {
+			return p.scanner.errorAt(offset, "%s", reason)
+		}
+		if offset, reason := skippedMessage(p.scanner.text, d.all); reason != "" {
 			return p.scanner.errorAt(offset, "%s", reason)
 		}
 

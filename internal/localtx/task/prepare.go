@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -55,6 +56,8 @@ func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, erro
 		switch {
 		case err == nil:
 			return nil
+		case ok && isFromFunction(pgErr): // a domain's check has run for a literal
+			return nil
 		case !ok || isTransient(pgErr) || conn.Conn().IsClosed():
 			return fmt.Errorf("preparing a statement: %w", err)
 		case pgErr.Code == insufficientPrivilege && afterRoleChange && !setsRole.MatchString(text):
@@ -102,11 +105,24 @@ func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, erro
 		return mistakes, nil
 	}
 
-	mistakes, err = findMissingRight(ctx, conn.Conn(), program)
+	skipped, err := findSkippedMessages(ctx, conn.Conn(), program)
+	if err != nil {
+		return nil, fmt.Errorf("looking for skipped calls: %w", err)
+	}
+
+	denied, err := findMissingRight(ctx, conn.Conn(), program)
 	if err != nil {
 		return nil, fmt.Errorf("checking rights: %w", err)
 	}
-	return mistakes, nil
+	return append(skipped, denied...), nil
+}
+
+// isFromFunction reports whether an error comes from inside a user's function.
+// That proves nothing about a kind, whatever the SQLSTATE is, because the function
+// may depend on an earlier statement or on a real argument. PostgreSQL gives each
+// such error a context. An invalid literal of JSON or XML can have one too.
+func isFromFunction(e *pgconn.PgError) bool {
+	return e.Where != "" && !strings.HasPrefix(e.File, "json") && e.File != "xml.c"
 }
 
 // isTransient reports whether an error says nothing about the statement, such as

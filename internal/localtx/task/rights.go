@@ -37,6 +37,13 @@ const selectDeniedSequence = `SELECT min(seqrelid::regclass::text) FROM pg_catal
 	WHERE seqrelid::regclass::text = ANY ($1::text[])
 		AND NOT pg_catalog.has_sequence_privilege(seqrelid, 'USAGE, UPDATE')`
 
+// isTableDenied tells whether the session lacks the right $3 on every column of a
+// table. An empty schema means the search path. An unknown table is not denied.
+const isTableDenied = `SELECT coalesce(NOT CASE $3::text
+		WHEN 'DELETE' THEN pg_catalog.has_table_privilege(relation, $3)
+		ELSE pg_catalog.has_any_column_privilege(relation, $3) END, false)
+	FROM pg_catalog.to_regclass(concat_ws('.', quote_ident(nullif($1::text, '')), quote_ident($2::text))) AS relation`
+
 // findMissingRight returns the first statement for which the session lacks a
 // right, as a list of at most one mistake. A false alarm could keep a correct
 // kind from being reloaded, so the search ends at a statement that may change
@@ -91,28 +98,52 @@ func findDenial(ctx context.Context, tx pgx.Tx, s sqltext.Statement) (string, er
 		return "", nil
 	}
 
-	savepoint, err := tx.Begin(ctx)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = savepoint.Rollback(ctx) }()
+	var plan [][]byte
+	err := pgx.BeginFunc(ctx, tx, func(pgx.Tx) error {
+		nulls := make([][]byte, len(s.Args))
+		result := tx.Conn().PgConn().ExecParams(ctx, "EXPLAIN (VERBOSE) "+s.Text, nulls, nil, nil, nil).Read()
+		plan = slices.Concat(result.Rows...)
+		return result.Err
+	})
 
-	nulls := make([][]byte, len(s.Args))
-	plan := tx.Conn().PgConn().ExecParams(ctx, "EXPLAIN (VERBOSE) "+s.Text, nulls, nil, nil, nil).Read()
-
-	pgErr, _ := errors.AsType[*pgconn.PgError](plan.Err)
+	pgErr, _ := errors.AsType[*pgconn.PgError](err)
 	switch {
-	case plan.Err == nil:
+	case err == nil:
+		return findDeniedSequence(ctx, tx, plan)
+	case pgErr != nil && isFromFunction(pgErr): // the planner calls STABLE functions, also those of policies
+		return findDeniedTable(ctx, tx, s)
 	case pgErr == nil || isTransient(pgErr):
-		return "", fmt.Errorf("planning a statement: %w", plan.Err)
+		return "", fmt.Errorf("planning a statement: %w", err)
 	case pgErr.Code == insufficientPrivilege:
 		return pgErr.Message, nil
 	default: // the planner has evaluated an expression that refuses null
-		return "", nil
+		return findDeniedTable(ctx, tx, s)
+	}
+}
+
+// findDeniedTable is findDenial for a statement without a plan, for which
+// PostgreSQL has not come as far as checking the rights.
+func findDeniedTable(ctx context.Context, tx pgx.Tx, s sqltext.Statement) (string, error) {
+	for _, table := range s.Tables() {
+		schema, name := table.Name.Split()
+
+		var denied bool
+		err := tx.QueryRow(ctx, isTableDenied, pgx.QueryExecModeExec, schema, name, table.Right).Scan(&denied)
+		if err != nil {
+			return "", err
+		}
+		if denied {
+			return "permission denied for table " + name, nil
+		}
 	}
 
+	return "", nil
+}
+
+// findDeniedSequence is findDenial for the sequences in the lines of a plan.
+func findDeniedSequence(ctx context.Context, tx pgx.Tx, plan [][]byte) (string, error) {
 	var sequences []string
-	for _, line := range slices.Concat(plan.Rows...) {
+	for _, line := range plan {
 		for _, match := range usesSequence.FindAllSubmatch(line, -1) {
 			sequences = append(sequences, string(match[1]))
 		}

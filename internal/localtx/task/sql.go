@@ -81,14 +81,15 @@ func checkOf(s sqltext.Statement, number int) string {
 		` FROM (SELECT count(*) AS rows FROM txsvc_check) AS txsvc_found WHERE rows = 0`
 }
 
-// within returns a WITH that gives the query a name. The line break ends a
+// within returns a WITH that gives the query a name. MATERIALIZED makes
+// PostgreSQL compute the columns that nobody reads. The line break ends a
 // comment at the end of the query.
 func within(q sqltext.Query, name string) string {
 	with := "WITH "
 	if q.With != "" {
 		with = q.With + "\n, "
 	}
-	return with + name + " AS (" + q.Main + "\n)\n"
+	return with + name + " AS MATERIALIZED (" + q.Main + "\n)\n"
 }
 
 // Last is the last statement of a local transaction, whose first row is the
