@@ -1,13 +1,12 @@
 -- An inbox for RocketMQ consumers, for PostgreSQL 14 or newer. Load this file into the consumer's
 -- database, which needs nothing else of txsvc. Then do each message's work in one transaction with
 --
---     SELECT txsvc_inbox.first_time(consumer group, topic, message id)
+--     SELECT txsvc_inbox.is_new(consumer group, topic, message id, digest of the content)
 --
--- and skip the work if the result is false. If the topic has other producers than txsvc, call
--- is_new instead. A role that has not loaded the file needs two rights, for either function:
+-- and skip the work if the result is false. docs/consumers.md defines the digest. The role that
+-- has loaded the file lets another role use the inbox with
 --
---     GRANT USAGE ON SCHEMA txsvc_inbox TO consumer;
---     GRANT EXECUTE ON FUNCTION txsvc_inbox.first_time TO consumer;
+--     SELECT txsvc_inbox.grant_consume('billing')
 --
 -- The file is one statement, so that every driver can run it. Loading it again keeps the rows, the
 -- retention and the rights, and does not disturb running consumers.
@@ -136,6 +135,8 @@ BEGIN
         RETURN;
     END $$;
 
+    -- Stores one row for is_new. Consumers call is_new, because different messages can share an id.
+    --
     -- Returns true once for each group, topic and message id. If the caller rolls back, the call
     -- does not count. A call for a message that another transaction is handling waits for that
     -- transaction. If that one commits, the call returns false; above READ COMMITTED it fails with
@@ -200,9 +201,19 @@ BEGIN
         RETURN new_digest AND (new_id OR had_digest);
     END $$;
 
+    -- Lets a role call is_new. It runs with the rights of its caller, who must own the inbox.
+    CREATE OR REPLACE FUNCTION txsvc_inbox.grant_consume(consumer name) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+    BEGIN
+        EXECUTE 'GRANT USAGE ON SCHEMA txsvc_inbox TO ' || quote_ident(consumer);
+        EXECUTE 'GRANT EXECUTE ON FUNCTION txsvc_inbox.first_time TO ' || quote_ident(consumer);
+    END $$;
+
     -- A role that can call first_time can make a group skip a message. is_new runs with its
     -- caller's rights, so the right to call first_time decides for both.
-    REVOKE ALL ON FUNCTION txsvc_inbox.first_time, txsvc_inbox.delete_expired FROM PUBLIC;
+    REVOKE ALL ON FUNCTION txsvc_inbox.first_time, txsvc_inbox.delete_expired, txsvc_inbox.grant_consume
+        FROM PUBLIC;
     GRANT EXECUTE ON FUNCTION txsvc_inbox.is_new TO PUBLIC;
 
     PERFORM txsvc_inbox.add_cleanup_row();

@@ -159,6 +159,26 @@ func TestMinimalRights(t *testing.T) {
 	s.wantOld(0)
 }
 
+func TestGrantConsume(t *testing.T) {
+	t.Parallel()
+	s := setup(t)
+
+	name := "Billing " + rand.Text()
+	role := pgx.Identifier{name}.Sanitize()
+	s.exec("CREATE ROLE " + role)
+	defer s.exec("RESET ROLE; DROP OWNED BY " + role + "; DROP ROLE " + role)
+
+	s.exec("SELECT txsvc_inbox.grant_consume($1)", name)
+	s.exec("SET ROLE " + role)
+
+	if !s.isNew("A1", "a") || !s.isNew("A1", "b") || s.isNew("A1", "a") {
+		t.Error("got a wrong answer, want two new messages and a repeat")
+	}
+	if _, err := s.conn.Exec(t.Context(), "SELECT txsvc_inbox.grant_consume('public')"); sqlState(err) != "42501" {
+		t.Errorf("granting as a consumer: got %v, want SQLSTATE 42501", err)
+	}
+}
+
 func TestLoadAgainBesideAConsumer(t *testing.T) {
 	t.Parallel()
 	s := setup(t)

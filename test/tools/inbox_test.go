@@ -17,9 +17,10 @@ import (
 
 // mariaInbox has the statements of docs/consumers.md, and a database with their table.
 type mariaInbox struct {
-	t               *testing.T
-	db              *sql.DB
-	insert, cleanUp string
+	t  *testing.T
+	db *sql.DB
+
+	insert, selectExpired, deleteRow string
 }
 
 func newMariaInbox(t *testing.T) *mariaInbox {
@@ -41,14 +42,37 @@ func newMariaInbox(t *testing.T) *mariaInbox {
 	t.Cleanup(func() { _ = db.Close() })
 	await.Success(t, time.Minute, func() error { return db.PingContext(t.Context()) })
 
-	b := &mariaInbox{t: t, db: db, insert: blocks[1], cleanUp: blocks[2]}
+	b := &mariaInbox{t: t, db: db, insert: blocks[1]}
+	b.selectExpired, b.deleteRow, _ = strings.Cut(strings.TrimSpace(blocks[2]), "\n")
 	b.exec(blocks[0])
 	return b
 }
 
-func (b *mariaInbox) exec(statement string) {
+func (b *mariaInbox) exec(statement string, args ...any) {
 	b.t.Helper()
-	if _, err := b.db.ExecContext(b.t.Context(), statement); err != nil {
+	if _, err := b.db.ExecContext(b.t.Context(), statement, args...); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// cleanUp deletes the expired rows as the manual says.
+func (b *mariaInbox) cleanUp() {
+	b.t.Helper()
+
+	rows, err := b.db.QueryContext(b.t.Context(), b.selectExpired)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer rows.Close()
+
+	for rows.Next() {
+		var group, topic, id string
+		if err := rows.Scan(&group, &topic, &id); err != nil {
+			b.t.Fatal(err)
+		}
+		b.exec(b.deleteRow, group, topic, id)
+	}
+	if err := rows.Err(); err != nil {
 		b.t.Fatal(err)
 	}
 }
@@ -122,7 +146,19 @@ func TestInboxOnMariaDB(t *testing.T) {
 	}
 
 	b.exec("update txsvc_inbox set received_at = now() - interval if(message_id = 'B1', 15, 13) day")
-	b.exec(b.cleanUp)
+
+	// A slow handler holds the row that follows the expired one.
+	slow, err := b.db.BeginTx(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = slow.Rollback() }()
+	const insertSlow = "insert into txsvc_inbox values ('billing', 'orders', 'slow', now() - interval 320 hour)"
+	if _, err := slow.ExecContext(t.Context(), insertSlow); err != nil {
+		t.Fatal(err)
+	}
+
+	b.cleanUp()
 	want("first", "billing", "orders", "B1")
 	want("repeat", "billing", "orders", "B2")
 }
