@@ -63,10 +63,12 @@ func TestSpring(t *testing.T) {
 	assertHasCode(t, shop+"/src/test/java/shop/SwitchTest.java", fenced(t, javaPage, "java")[2])
 
 	_, emptyURL := jdbc(t, stacktest.NewDatabase(t))
+	_, plainURL := jdbc(t, stacktest.NewDatabase(t))
 	_, servedURL := jdbc(t, e.DatabaseURL)
 	steps := fenced(t, javaPage, "sql")
 	maven(t, shop, []string{
-		"JDBC_URL=" + servedURL, "EMPTY_JDBC_URL=" + emptyURL, "NAMESERVER=" + e.Nameservers[0],
+		"JDBC_URL=" + servedURL, "EMPTY_JDBC_URL=" + emptyURL, "PLAIN_JDBC_URL=" + plainURL,
+		"NAMESERVER=" + e.Nameservers[0],
 		"SQL_PREPARE=" + steps[0], "SQL_SWITCH=" + steps[1], "SQL_BACK=" + steps[2],
 	}, "test", "-DfailIfNoTests", "-DargLine=-Duser.home="+shop)
 

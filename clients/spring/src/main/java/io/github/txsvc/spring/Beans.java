@@ -1,5 +1,7 @@
 package io.github.txsvc.spring;
 
+import java.util.LinkedHashMap;
+import java.util.Map;
 import java.util.Objects;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -7,7 +9,6 @@ import org.springframework.beans.BeanWrapper;
 import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
-import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.messaging.converter.MessageConverter;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.util.ClassUtils;
@@ -42,29 +43,30 @@ final class Beans {
     return bean == null ? null : (MessageConverter) property(bean, "messageConverter");
   }
 
-  /**
-   * Returns the transaction manager of a data source, and prefers the primary one. JPA's changes
-   * join a transaction only if JPA's own manager has started it.
-   */
-  static PlatformTransactionManager transactionManager(BeanFactory beans, DataSource dataSource) {
+  /** Returns the transaction managers by their data sources, the primary one first. */
+  static Map<DataSource, PlatformTransactionManager> transactionManagers(BeanFactory beans) {
     ObjectProvider<PlatformTransactionManager> managers =
         beans.getBeanProvider(PlatformTransactionManager.class);
 
-    return Stream.concat(Stream.of(managers.getIfUnique()), managers.orderedStream())
+    Map<DataSource, PlatformTransactionManager> found = new LinkedHashMap<>();
+    Stream.concat(Stream.of(managers.getIfUnique()), managers.orderedStream())
         .filter(Objects::nonNull)
-        .filter(manager -> manages(manager, dataSource))
-        .findFirst()
-        .orElseGet(() -> new JdbcTransactionManager(dataSource));
+        .forEach(manager -> found.putIfAbsent(dataSourceOf(manager), manager));
+    found.remove(null);
+
+    return found;
   }
 
   static Object property(Object bean, String path) {
     return new BeanWrapperImpl(bean).getPropertyValue(path);
   }
 
-  private static boolean manages(PlatformTransactionManager manager, DataSource dataSource) {
+  /** Returns null for a manager of something else than a data source. */
+  private static DataSource dataSourceOf(PlatformTransactionManager manager) {
     BeanWrapper bean = new BeanWrapperImpl(manager);
     return bean.isReadableProperty("dataSource")
-        && bean.getPropertyValue("dataSource") == dataSource;
+        ? (DataSource) bean.getPropertyValue("dataSource")
+        : null;
   }
 
   private static Object beanOfType(BeanFactory beans, String type) {

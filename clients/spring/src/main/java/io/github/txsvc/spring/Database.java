@@ -16,6 +16,7 @@ import org.springframework.dao.InvalidDataAccessResourceUsageException;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.core.RowMapperResultSetExtractor;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -74,7 +75,9 @@ final class Database extends JdbcTemplate {
 
   /** Refuses a call whose effect would not commit together with the caller's changes. */
   private void requireTransaction() {
-    Object holder = TransactionSynchronizationManager.getResource(obtainDataSource());
+    DataSource own = obtainDataSource();
+    DataSource running = Wrappers.withTransaction(own);
+    ConnectionHolder holder = SharedConnection.holderOf(running == null ? own : running);
     if (holder == null || !TransactionSynchronizationManager.isActualTransactionActive()) {
       throw new IllegalTransactionStateException(
           "txsvc: no transaction runs on its data source; call it in a @Transactional method."
@@ -86,6 +89,7 @@ final class Database extends JdbcTemplate {
           "txsvc: the transaction has committed already or was rolled back; " + BEFORE_COMMIT);
     }
 
+    SharedConnection.lend(holder, own);
     execute((ConnectionCallback<Void>) Database::checkConnection);
   }
 

@@ -4,6 +4,7 @@ import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.BooleanSupplier;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.dao.DataAccessException;
@@ -74,21 +75,38 @@ final class InboxTable {
    * back, and starts a new transaction for the rest of the work.
    */
   void requireStillRecorded(String group, Received message) {
-    boolean recorded;
+    require(() -> isRecorded(group, message));
+  }
+
+  /**
+   * Works like requireStillRecorded, but lets a rollback to a savepoint remove the row wherever the
+   * database or the caller can tell that from a failure.
+   */
+  void requireNoFailure(String group, Received message, boolean usedSavepoint) {
+    require(() -> database.isMysql() && !usedSavepoint ? isRecorded(group, message) : isAlive());
+  }
+
+  private static void require(BooleanSupplier check) {
+    boolean passed;
     try {
-      recorded = isRecorded(group, message);
+      passed = check.getAsBoolean();
     } catch (DataAccessException aborted) {
       throw new InvalidDataAccessApiUsageException(BROKEN_TRANSACTION, aborted);
     }
 
-    if (!recorded) {
+    if (!passed) {
       throw new InvalidDataAccessApiUsageException(BROKEN_TRANSACTION);
     }
   }
 
+  /** Any query fails in an aborted transaction of PostgreSQL. */
+  private boolean isAlive() {
+    return database.queryForObject("select 1", Integer.class) == 1;
+  }
+
   private boolean isRecorded(String group, Received message) {
-    if (message.id == null) { // there is no row, but an aborted transaction still shows
-      return database.queryForObject("select 1", Integer.class) == 1;
+    if (message.id == null) { // there is no row
+      return isAlive();
     }
 
     Object[] key = {group, message.topic, ownRow(message)};
@@ -149,6 +167,12 @@ final class InboxTable {
    * other consumers. It uses the same connection, because the pool may have no second one.
    */
   private final class MysqlCleanup implements TransactionSynchronization {
+    /** The cleanup runs before a SharedConnection ends. */
+    @Override
+    public int getOrder() {
+      return LOWEST_PRECEDENCE - 1;
+    }
+
     @Override
     public void afterCompletion(int status) {
       if (status != STATUS_COMMITTED) {

@@ -2,6 +2,7 @@ package io.github.txsvc.spring;
 
 import java.lang.reflect.Type;
 import java.lang.reflect.UndeclaredThrowableException;
+import java.util.Collections;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
@@ -13,11 +14,8 @@ import org.springframework.beans.factory.BeanFactoryAware;
 import org.springframework.context.EnvironmentAware;
 import org.springframework.core.ParameterizedTypeReference;
 import org.springframework.core.env.Environment;
-import org.springframework.jdbc.support.JdbcTransactionManager;
-import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.util.Assert;
 import org.springframework.util.function.SingletonSupplier;
 
@@ -64,7 +62,7 @@ public class TxsvcInbox implements BeanFactoryAware, EnvironmentAware {
   private final InboxTable table;
   private final Set<String> warnedGroups = ConcurrentHashMap.newKeySet();
 
-  private volatile Supplier<PlatformTransactionManager> transactionManager;
+  private volatile Supplier<Transactions> transactions;
   private volatile Supplier<Payloads> payloads;
 
   /**
@@ -78,16 +76,17 @@ public class TxsvcInbox implements BeanFactoryAware, EnvironmentAware {
             dataSource,
             "txsvc: the schema txsvc_inbox is missing; load inbox.sql."
                 + " In MySQL, load inbox-mysql.sql",
-            "txsvc: the database role may not use the inbox; inbox.sql names the rights");
+            "txsvc: the database role may not use the inbox; see txsvc_inbox.grant_consume");
     this.table = new InboxTable(database);
-    this.transactionManager = SingletonSupplier.of(new JdbcTransactionManager(dataSource));
+    this.transactions = SingletonSupplier.of(new Transactions(dataSource, Collections.emptyMap()));
     this.payloads = SingletonSupplier.of(() -> new Payloads(Converter.standard()));
   }
 
   /** Finds the beans at their first use, because they may depend on a bean that has the inbox. */
   @Override
   public void setBeanFactory(BeanFactory beans) {
-    transactionManager = SingletonSupplier.of(() -> Beans.transactionManager(beans, dataSource));
+    transactions =
+        SingletonSupplier.of(() -> new Transactions(dataSource, Beans.transactionManagers(beans)));
     payloads = SingletonSupplier.of(() -> new Payloads(Beans.listenerConverter(beans)));
   }
 
@@ -139,15 +138,22 @@ public class TxsvcInbox implements BeanFactoryAware, EnvironmentAware {
    * and skip the work if the result is false. If the transaction rolls back, the call does not
    * count.
    *
-   * <p><b>Prefer {@code once}.</b> Plain {@code @Transactional} commits after a checked exception,
-   * which Kotlin and Lombok's {@code @SneakyThrows} let through. The message then counts as
-   * handled, and its retry is skipped. With this method, set {@code rollbackFor = Throwable.class}.
+   * <p>The transaction then rolls back after any exception that leaves your {@code @Transactional}
+   * method, even a checked one. Its commit throws if the work has caught an error that ended the
+   * transaction.
    *
    * @param group the consumer group
    * @return false if the group has handled the message before
    */
   public boolean firstTime(String group, Object message) {
-    return recordIfNew(group, message) != null;
+    Received received = recordIfNew(group, message);
+    if (received == null) {
+      return false;
+    }
+
+    TransactionSynchronizationManager.registerSynchronization(
+        new UnfinishedWork(table, group, received));
+    return true;
   }
 
   private <T> boolean convertOnce(
@@ -160,10 +166,8 @@ public class TxsvcInbox implements BeanFactoryAware, EnvironmentAware {
   }
 
   private boolean runOnce(String group, Object message, PayloadWork<Received> work) {
-    TransactionTemplate transaction = new TransactionTemplate(transactionManager.get());
-
     try {
-      return transaction.execute(status -> runIfNew(group, message, work));
+      return transactions.get().run(() -> runIfNew(group, message, work));
     } catch (UndeclaredThrowableException failure) {
       // The flag is restored only now, so that it cannot interrupt the rollback.
       if (failure.getCause() instanceof InterruptedException) {
