@@ -13,5 +13,5 @@ kinds: |
       local:
         sql: |
           insert into payments (id, order_id, amount_minor, currency)
-          values (@id, @payload->>'order_id', (@payload->'amount_minor')::text::bigint, @payload->>'currency')
+          values (@id, @payload->>'order_id', (@payload->'amount_minor')::bigint, @payload->>'currency')
           returning id, captured_at

@@ -24,6 +24,6 @@ kinds:
     local:
       sql: |
         insert into payments (id, order_id, amount_minor, currency)
-        values (@id, @payload->>'order_id', (@payload->'amount_minor')::text::bigint, @payload->>'currency')
+        values (@id, @payload->>'order_id', (@payload->'amount_minor')::bigint, @payload->>'currency')
         returning id, order_id, amount_minor, currency, captured_at
     timeout: 5s
