@@ -13,36 +13,32 @@ const answerOtherProducer = "other_producer"
 
 // answerProxied answers a check-back that came through a proxy.
 //
-// The service sends such a half message only after its transaction has
-// committed, so the answer is always "commit". A row that says delivered is no
-// reason for a rollback: the proxy confirms a commit that the broker may never
-// get. Nobody can look the message up, so each answer may make a copy.
+// Every txsvc sends such a half message only after its transaction has committed,
+// so the answer is always "commit", even for another installation. A row that says
+// delivered is no reason for a rollback: the proxy confirms a commit that the broker
+// may never get. Nobody can look the message up, so each answer may make a copy.
 func (cb *checkbacks) answerProxied(ctx context.Context, m txn.Message, h txn.Half) {
 	if !h.FromOutbox {
 		cb.leaveToOtherProducer(ctx, m)
 		return
 	}
 
-	own, err := cb.store.OwnHalf(ctx, m.TxID, h.UniqKey)
-	if err == nil && !own {
-		cb.leaveToOtherProducer(ctx, m)
-		return
-	}
-
-	began := time.Now()
-	if err == nil {
-		// Announce the copy first, because a commit without an answer can make one too.
-		cb.metrics.DuplicatesSuspected.Inc()
-		cb.log.InfoContext(ctx, "committing a half message after a check-back; it may be visible twice",
-			"id", m.TxID, "message_id", h.UniqKey, "topic", m.Topic)
-
-		err = cb.broker.End(ctx, h, txn.DecisionCommit, time.Now().Add(cb.timing.WriteTimeout))
-	}
+	// Announce the copy first, because a commit without an answer can make one too.
+	cb.metrics.DuplicatesSuspected.Inc()
+	cb.log.InfoContext(ctx, "committing a half message after a check-back; it may be visible twice",
+		"id", m.TxID, "message_id", h.UniqKey, "topic", m.Topic)
 
 	answer := "commit"
-	if err != nil {
+	began := time.Now()
+	if err := cb.broker.End(ctx, h, txn.DecisionCommit, began.Add(cb.timing.WriteTimeout)); err != nil {
 		answer = "unknown"
 		cb.log.WarnContext(ctx, "failed to decide a check-back; the broker will retry", "id", m.TxID, "error", err)
+	}
+
+	// Another installation has its own kinds, and may use the same ids.
+	if own, err := cb.store.OwnHalf(ctx, m.TxID, h.UniqKey); err != nil || !own {
+		cb.metrics.Checkbacks.WithLabelValues("", answer).Inc()
+		return
 	}
 
 	cb.metrics.Tracer.Later(&m, "check-back: "+answer, began, nil)

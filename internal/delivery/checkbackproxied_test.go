@@ -7,8 +7,8 @@ import (
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
-// TestCheckbackBehindProxy: the service commits its own half messages, whatever
-// their rows say, and never decides another one.
+// TestCheckbackBehindProxy: the service commits the half messages of every txsvc
+// behind a proxy, whatever its database says, and never decides another one.
 func TestCheckbackBehindProxy(t *testing.T) {
 	const commit, answered = "commit half", "event checkback of 1: "
 
@@ -22,11 +22,11 @@ func TestCheckbackBehindProxy(t *testing.T) {
 		"no row":    {&world{Resolution: txn.ResolutionRollback}, "1", true, []string{commit, answered + "commit"}},
 
 		"a message without a transaction": {&world{}, "", true, []string{commit}},
-		"another database's":              {&world{Foreign: true}, "1", true, nil},
+		"another database's":              {&world{Foreign: true}, "1", true, []string{commit}},
 		"sent before its transaction":     {&world{}, "1", false, nil},
 		"an index probe of another txsvc": {&world{Foreign: true}, "", false, nil},
 
-		"the database is down": {&world{OwnErr: deliverytest.ErrAway}, "1", true, []string{answered + "unknown"}},
+		"the database is down": {&world{OwnErr: deliverytest.ErrAway}, "1", true, []string{commit}},
 		"the proxy is down": {
 			&world{SendErrs: []error{deliverytest.ErrAway}}, "1", true, []string{commit, answered + "unknown"},
 		},
