@@ -200,6 +200,10 @@ func (p *Proxied) checkQueues(ctx context.Context, route *proxiedRoute, list []t
 // groupFor returns the message group that leads to the message's queue, or an
 // error if the message has to wait.
 func (p *Proxied) groupFor(route *proxiedRoute, m *txn.Message) (string, error) {
+	if err := route.checkMode(m.Topic); err != nil {
+		return "", err
+	}
+
 	place, writable := route.Place(m.Queue.Broker, m.Queue.ID)
 	if !writable {
 		return "", noQueueError(nil, "queue %s of the topic cannot be written now", m.Queue)

@@ -137,8 +137,20 @@ func newProxiedRoute(route *proxy.Route, before *proxiedRoute, at time.Time) *pr
 	next.away = slices.DeleteFunc(slices.Concat(before.away, before.Brokers), func(s proxy.Share) bool {
 		return s.Writable == 0 || next.isWritable(s.Broker)
 	})
+	route.IsLocal = route.IsLocal || before.IsLocal && len(next.away) > 0
 
 	return next
+}
+
+// checkMode returns an error if the proxy would store messages on another broker
+// than that of their queue. A NORMAL topic promises no queue.
+func (r *proxiedRoute) checkMode(topic string) error {
+	if !r.IsLocal || len(r.Brokers)+len(r.away) < 2 || r.topicType() == txn.TopicNormal {
+		return nil
+	}
+
+	return settingsError(nil, "topic %s is on several brokers, and the proxy runs in Local mode (--enable-proxy), "+
+		"so it stores every message in its own broker: use a proxy in Cluster mode, or TXSVC_NAMESERVERS", topic)
 }
 
 // topicType returns the type under which the service uses the topic. A topic of
@@ -219,7 +231,7 @@ func (p *Proxied) Queues(ctx context.Context, topic string) ([]txn.Queue, error)
 		return nil, err
 	}
 
-	switch {
+	switch wrongMode := known.checkMode(topic); {
 	case known.Accepts(proxy.TypeUnspecified): // not a fault of the settings, so the outbox goes on
 		return nil, &txn.SendError{
 			Outcome: txn.Unsent,
@@ -229,6 +241,8 @@ func (p *Proxied) Queues(ctx context.Context, topic string) ([]txn.Queue, error)
 	case known.topicType() == "":
 		return nil, settingsError(nil,
 			"topic %s has a type that txsvc cannot send to: use a NORMAL, FIFO, TRANSACTION or DELAY topic", topic)
+	case wrongMode != nil:
+		return nil, wrongMode
 	case len(known.queues) == 0:
 		return nil, noQueueError(nil, "topic %s has no queue that can be written and is read by consumers", topic)
 	case known.topicType() == txn.TopicNormal:
@@ -248,6 +262,9 @@ func (p *Proxied) JavaQueues(ctx context.Context, topic string) (txn.JavaQueues,
 
 	if known.topicType() == txn.TopicNormal {
 		return txn.JavaQueues{Queues: anyQueue}, nil
+	}
+	if err := known.checkMode(topic); err != nil {
+		return txn.JavaQueues{}, err
 	}
 
 	var java txn.JavaQueues

@@ -26,6 +26,10 @@ type Route struct {
 	Brokers []Share  // the brokers that have a master, sorted by name
 	Absent  []string // the brokers that have only slaves, sorted
 	Types   []MessageType
+
+	// IsLocal says that each broker runs its own proxy. Such a proxy lists the queues
+	// of all brokers, and stores every message in its own broker.
+	IsLocal bool
 }
 
 // Share is one broker's part of a topic, in numbers of queues.
@@ -66,7 +70,8 @@ func byName(a, b Share) int { return strings.Compare(a.Broker, b.Broker) }
 // also asks on a new connection. If the topic does not exist, the error is a
 // [StatusError] with [CodeTopicNotFound].
 func (c *Client) Route(ctx context.Context, topic string) (*Route, error) {
-	request := record{}.part(1, resource(c.namespace, topic)).part(2, c.endpoints)
+	// The query has the address twice; see isLocal.
+	request := record{}.part(1, resource(c.namespace, topic)).part(2, slices.Concat(c.endpoints, c.endpoints))
 	route, err := readRoute(c.call(ctx, methodRoute, request))
 	if status, ok := errors.AsType[*StatusError](err); !ok || status.Code != CodeTopicNotFound {
 		return route, err
@@ -93,6 +98,7 @@ func readRoute(answer []byte, err error) (*Route, error) {
 	}
 
 	shares := make(map[string]*Share)
+	endpoints := make(map[string][]byte)
 	route := new(Route)
 	var status error
 	err = readFields(answer, func(field uint64, bytes []byte, _ int64) (err error) {
@@ -100,7 +106,7 @@ func readRoute(answer []byte, err error) (*Route, error) {
 		case 1:
 			status = readStatus(bytes)
 		case 2:
-			return route.addQueue(shares, bytes)
+			return route.addQueue(shares, endpoints, bytes)
 		}
 		return nil
 	})
@@ -112,6 +118,7 @@ func readRoute(answer []byte, err error) (*Route, error) {
 		route.Brokers = append(route.Brokers, *s)
 	}
 	slices.SortFunc(route.Brokers, byName)
+	route.IsLocal = isLocal(endpoints)
 
 	slices.Sort(route.Absent)
 	route.Absent = slices.DeleteFunc(slices.Compact(route.Absent), func(broker string) bool {
@@ -119,6 +126,34 @@ func readRoute(answer []byte, err error) (*Route, error) {
 	})
 
 	return route, nil
+}
+
+// isLocal reports whether the endpoints of the masters come from a proxy in Local
+// mode. In Cluster mode, a proxy repeats both addresses of the query for each broker
+// (ClusterTopicRouteService). In Local mode, it names each broker's own host, which
+// may be the same for all. One host name for all is taken for a provider's endpoint.
+func isLocal(byBroker map[string][]byte) bool {
+	var last string
+	for _, endpoints := range byBroker {
+		var hosts []string
+		err := readFields(endpoints, func(field uint64, bytes []byte, _ int64) error {
+			if field != 2 {
+				return nil
+			}
+			hosts = append(hosts, "")
+			return readTexts(bytes, map[uint64]*string{1: &hosts[len(hosts)-1]})
+		})
+		if err != nil || len(hosts) != 1 {
+			return false
+		}
+
+		if net.ParseIP(hosts[0]) != nil || last != "" && hosts[0] != last {
+			return true
+		}
+		last = hosts[0]
+	}
+
+	return false
 }
 
 func firstError(all ...error) error {
@@ -145,9 +180,10 @@ const masterID = 0
 // proxy lists each queue once for every member of a broker group, and sends
 // only to the master (RouteActivity, MessageQueueSelector). So a slave's queue
 // only adds the broker's name to Absent.
-func (r *Route) addQueue(shares map[string]*Share, message []byte) error {
+func (r *Route) addQueue(shares map[string]*Share, endpoints map[string][]byte, message []byte) error {
 	var permission, member int64
 	var broker string
+	var addresses []byte
 	err := readFields(message, func(field uint64, bytes []byte, number int64) error {
 		switch field {
 		case 3:
@@ -159,6 +195,8 @@ func (r *Route) addQueue(shares map[string]*Share, message []byte) error {
 					broker = string(bytes)
 				case 2:
 					member = number
+				case 3:
+					addresses = bytes
 				}
 				return nil
 			})
@@ -180,6 +218,7 @@ func (r *Route) addQueue(shares map[string]*Share, message []byte) error {
 	if s == nil {
 		s = &Share{Broker: broker}
 		shares[broker] = s
+		endpoints[broker] = addresses
 	}
 
 	if permission == permissionRead || permission == permissionReadWrite {
