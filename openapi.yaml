@@ -1208,7 +1208,6 @@ paths:
                       - {group: billing, topic: orders, queue: {broker: broker-a, id: 3}, offset: 90, cut: 60}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
-        '409': {$ref: '#/components/responses/BehindProxy'}
         '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
@@ -2585,7 +2584,9 @@ components:
           type: integer
           format: int64
           minimum: 0
-          description: For a loss that is left to an operator, the service stops counting early, so more and older messages may be missing.
+          description: |
+            For a loss that is left to an operator, the service stops counting early, so more and older messages may be missing.
+            Behind a RocketMQ proxy, it counts all messages that may be lost, and the broker may still have most of them.
         without_body:
           type: integer
           format: int64
@@ -3828,7 +3829,7 @@ components:
             type: urn:txsvc:problem:conflict
             title: Conflict with another request
             status: 409
-            detail: 'the service is behind a proxy (TXSVC_PROXY), which does not let it read the queues: it can neither find nor repair lost messages'
+            detail: 'the service is behind a proxy (TXSVC_PROXY), which does not let it read the queues: it cannot compare them with its rows'
             code: conflict
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     DecidedOtherwise:

@@ -232,6 +232,17 @@ CREATE TABLE txsvc.publishers (
     CONSTRAINT publishers_pkey PRIMARY KEY (name)
 );
 
+CREATE TABLE txsvc.receipts (
+    broker text COLLATE "C" NOT NULL,
+    run text COLLATE "C" NOT NULL,
+    period timestamp with time zone NOT NULL,
+    log text COLLATE "C" NOT NULL,
+    rank integer NOT NULL,
+    high bigint NOT NULL,
+    since timestamp with time zone NOT NULL,
+    CONSTRAINT receipts_pkey PRIMARY KEY (broker, run, period, log, rank)
+);
+
 CREATE TABLE txsvc.retention (
     only_row boolean NOT NULL DEFAULT true,
     block bigint NOT NULL DEFAULT 0,
@@ -1899,6 +1910,6 @@ END';
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143]), true;
+    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143,144]), true;
 
 RESET check_function_bodies;

@@ -18,6 +18,10 @@ const answerOtherProducer = "other_producer"
 // delivered is no reason for a rollback: the proxy confirms a commit that the broker
 // may never get. Nobody can look the message up, so each answer may make a copy.
 func (cb *checkbacks) answerProxied(ctx context.Context, m txn.Message, h txn.Half) {
+	if m.IsProbe() {
+		cb.courier.RollBack(ctx, h)
+		return
+	}
 	if !h.FromOutbox {
 		cb.leaveToOtherProducer(ctx, m)
 		return

@@ -24,7 +24,7 @@ func TestCheckbackBehindProxy(t *testing.T) {
 		"a message without a transaction": {&world{}, "", true, []string{commit}},
 		"another database's":              {&world{Foreign: true}, "1", true, []string{commit}},
 		"sent before its transaction":     {&world{}, "1", false, nil},
-		"an index probe of another txsvc": {&world{Foreign: true}, "", false, nil},
+		"another producer's":              {&world{Foreign: true}, "", false, nil},
 
 		"the database is down": {&world{OwnErr: deliverytest.ErrAway}, "1", true, []string{commit}},
 		"the proxy is down": {
@@ -34,7 +34,7 @@ func TestCheckbackBehindProxy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := setup(tc.world, func(p *Ports) { p.Index = nil })
 
-			m := txn.Message{TxID: tc.id, Kind: txn.ProbeKind, Topic: "t"}
+			m := txn.Message{TxID: tc.id, Topic: "t"}
 			s.Checkback(t.Context(), m, txn.Half{UniqKey: "half", FromCheck: true, FromOutbox: tc.fromOutbox})
 
 			tc.world.Want(t, tc.want...)
@@ -43,4 +43,14 @@ func TestCheckbackBehindProxy(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestProbeBehindProxyIsRolledBack: a probe whose rollback got lost never becomes visible.
+func TestProbeBehindProxyIsRolledBack(t *testing.T) {
+	w := &world{}
+	s := setup(w, func(p *Ports) { p.Index = nil })
+
+	s.Checkback(t.Context(), txn.Message{Kind: txn.ProbeKind, Topic: "t"}, txn.Half{UniqKey: "half", FromCheck: true})
+
+	w.Want(t, "rollback half")
 }

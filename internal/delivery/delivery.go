@@ -52,7 +52,7 @@ type Service struct {
 	backlogs     *worker.Backlogs
 	courier      *courier.Courier
 	availability *courier.Availability
-	watch        *repair.Watch // nil behind a proxy
+	watch        *repair.Watch
 	publisher    *publisher.Publisher
 	dispatcher   *dispatcher
 	attempts     *attempts

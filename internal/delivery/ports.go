@@ -25,10 +25,12 @@ type Ports struct {
 	// Index is nil behind a RocketMQ proxy, which accepts no batches and cannot
 	// look messages up. An unconfirmed message is then sent again.
 	Index Index
-	// These four are for the repair of messages that a broker has lost. Logs is
-	// nil behind a proxy, and nothing is repaired then.
+	// These are for the repair of messages that a broker has lost. Behind a proxy,
+	// Proxy and Receipts replace Logs and Consumers.
 	Logs      repair.Logs
 	Consumers repair.Consumers
+	Proxy     repair.Proxy
+	Receipts  repair.ReceiptStore
 	Losses    repair.Store
 	Repair    repair.Config
 

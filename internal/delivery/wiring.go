@@ -50,6 +50,8 @@ func New(
 	var connection func(broker string) uint64
 	if ports.Logs != nil {
 		connection = ports.Logs.Connection
+	} else if ports.Proxy != nil {
+		connection = ports.Proxy.Connection
 	}
 	s.courier = courier.New(courier.Ports{
 		Store:      ports.Store,
@@ -63,8 +65,8 @@ func New(
 	}, timing, metrics, log)
 	s.availability = s.courier.Availability()
 	s.prober = evidence.NewProber(gathered, ports.Health, ports.Broker, ports.Index, s.courier.RollBack, log)
-	if ports.Logs != nil {
-		s.watch = s.newWatch(ports, gathered, reg)
+	if connection != nil {
+		s.watch = s.newWatch(ports, gathered, metrics.DuplicatesSuspected, reg)
 	}
 
 	s.publisher = publisher.New(publisher.Ports{
@@ -89,11 +91,16 @@ func New(
 	return s
 }
 
-func (s *Service) newWatch(ports Ports, gathered *evidence.Evidence, reg prometheus.Registerer) *repair.Watch {
+func (s *Service) newWatch(
+	ports Ports, gathered *evidence.Evidence, copies metrics.Counter, reg prometheus.Registerer,
+) *repair.Watch {
 	return repair.NewWatch(repair.WatchPorts{
 		Store:     ports.Losses,
 		Logs:      ports.Logs,
 		Consumers: ports.Consumers,
+		Proxy:     ports.Proxy,
+		Receipts:  ports.Receipts,
+		Copies:    copies,
 		Evidence:  gathered,
 		Courier:   s.courier,
 		Scheduler: s.scheduler,

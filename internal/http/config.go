@@ -29,6 +29,7 @@ type Config struct {
 	Consumers    api.Consumers
 	Messages     api.Messages
 	Reconciler   operator.Reconciler // nil: the service is behind a proxy
+	Losses       operator.Losses
 	Activity     operator.Activity
 	Audit        audit.Store
 	Readiness    Readiness
@@ -126,6 +127,7 @@ func (c *Config) operatorHandlers(bodies *input.Bodies, auditor *audit.Auditor) 
 		Records:      c.Records,
 		Routes:       c.Routes,
 		Reconciler:   c.Reconciler,
+		Losses:       c.Losses,
 		Activity:     c.Activity,
 		Audit:        c.Audit,
 		Access:       &c.Access,

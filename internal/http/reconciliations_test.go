@@ -261,7 +261,7 @@ func TestLossesBehindAProxy(t *testing.T) {
 	config.Reconciler = nil
 	h.handler = newHandler(t, config)
 
-	h.get("/v1/losses").problem(http.StatusConflict, "conflict")
+	h.get("/v1/losses").want(http.StatusOK)
 	p := h.post("/v1/reconciliations", comparison).problem(http.StatusConflict, "conflict")
 	if !strings.Contains(p.Detail, "behind a proxy") {
 		t.Errorf("got %q, want the proxy named", p.Detail)

@@ -260,6 +260,7 @@ func (h *harness) config() httpapi.Config {
 		Consumers:    partialConsumers{},
 		Messages:     h.messages,
 		Reconciler:   &h.reconciler,
+		Losses:       &h.reconciler,
 		Audit:        &h.audit,
 		Activity:     idleActivity{},
 		Topics:       []string{"orders", "payments"},

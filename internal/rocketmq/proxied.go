@@ -30,6 +30,7 @@ type Proxied struct {
 	stop        context.CancelFunc
 	inflight    flight.Group[struct{}] // merges concurrent route queries for one topic
 	oneWaySlots chan struct{}          // has an element for each one-way message under way
+	receipts    receiptBook
 
 	mu        sync.RWMutex
 	topics    []string                       // whose routes are refreshed
@@ -37,6 +38,9 @@ type Proxied struct {
 	routes    map[string]*proxiedRoute       // by topic
 	lastErr   error                          // the error of the last request to the proxy; nil: it answered
 	listenErr error                          // why the telemetry stream has ended; nil: it works, or no topic needs it
+
+	// The telemetry stream has answered without a long gap from heardSince to heardAt.
+	heardSince, heardAt time.Time
 
 	// topicCounts has the number of routes that list each broker. Each message asks
 	// for the brokers, and must not pay for all topics.
@@ -194,17 +198,17 @@ func (p *Proxied) Send(ctx context.Context, m txn.Message, writeBefore time.Time
 // each message. That is enough, because the caller's ctx ends before its lease
 // does.
 func (p *Proxied) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
-	return p.sendAll(ctx, messages, func(m *txn.Message, group string) error {
+	return p.sendAll(ctx, messages, func(m *txn.Message, group string) (receipt, error) {
 		if !writeBefore.IsZero() && time.Now().After(writeBefore) {
-			return callError(fmt.Errorf("%w: the deadline for sending has passed", remoting.ErrNotSent))
+			return receipt{}, callError(fmt.Errorf("%w: the deadline for sending has passed", remoting.ErrNotSent))
 		}
 
-		status, err := p.send(ctx, m, group)
+		r, status, err := p.send(ctx, m, group)
 		if err == nil && status != remoting.SendOK {
-			return unsafeStoreError(status, txn.MaybeSent)
+			return r, unsafeStoreError(status, txn.MaybeSent)
 		}
 
-		return err
+		return r, err
 	})
 }
 
@@ -212,10 +216,10 @@ func (p *Proxied) SendBatch(ctx context.Context, messages []txn.Message, writeBe
 // SEND_OK, if there is one.
 func (p *Proxied) Publish(ctx context.Context, list []txn.Message) (txn.SendStatus, error) {
 	worst := remoting.SendOK
-	err := p.sendAll(ctx, list, func(m *txn.Message, group string) error {
-		status, err := p.send(ctx, m, group)
+	err := p.sendAll(ctx, list, func(m *txn.Message, group string) (receipt, error) {
+		r, status, err := p.send(ctx, m, group)
 		worst = cmp.Or(worst, status)
-		return err
+		return r, err
 	})
 	if err != nil {
 		return "", err
@@ -271,30 +275,35 @@ func (*Proxied) Size(m *txn.Message) int {
 }
 
 // send sends one message in the form that its topic takes.
-func (p *Proxied) send(ctx context.Context, m *txn.Message, group string) (remoting.SendStatus, error) {
+func (p *Proxied) send(ctx context.Context, m *txn.Message, group string) (receipt, remoting.SendStatus, error) {
 	message := proxiedMessage(m, p.messageType(m), group)
 	isHalf := message.Type == proxy.TypeTransaction
+	if m.IsProbe() && !isHalf {
+		return receipt{}, remoting.SendOK, settingsError(nil, "topic %s no longer takes half messages", m.Topic)
+	}
 
-	transactionID, err := p.remote.Send(ctx, message)
+	r := p.receipts.expect(p.logOf(m, message.Type))
+	stored, err := p.remote.Send(ctx, message)
 	p.recordAnswer(err)
-	status, storedUnsafely := unsafeStoreStatus(err)
+	r.offset = stored.Offset
+	r.isProbe = m.IsProbe()
 
-	switch {
+	switch status, storedUnsafely := unsafeStoreStatus(err); {
 	case err == nil && isHalf:
-		return remoting.SendOK, p.commitSent(ctx, m, transactionID)
+		return r, remoting.SendOK, p.endSent(ctx, m, stored.TransactionID)
 	case err == nil:
-		return remoting.SendOK, nil
+		return r, remoting.SendOK, nil
 	case storedUnsafely && isHalf: // the proxy has no id for it, so only a check-back can commit it
-		return status, unsafeStoreError(status, txn.MaybeSent)
+		return receipt{}, status, unsafeStoreError(status, txn.MaybeSent)
 	case storedUnsafely:
-		return status, nil
+		return receipt{}, status, nil
 	}
 
 	if brokerIsDown(err) && m.Queue != txn.AnyQueue {
 		p.markDown(ctx, m)
 	}
 
-	return remoting.SendOK, proxiedError(m, err)
+	return receipt{}, remoting.SendOK, proxiedError(m, err)
 }
 
 // messageType returns the type with which the message's topic takes it.

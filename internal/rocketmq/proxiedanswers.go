@@ -25,7 +25,10 @@ func proxiedMessage(m *txn.Message, t proxy.MessageType, group string) *proxy.Me
 		BornAt:     time.Now(),
 		DeliverAt:  m.DeliverAt,
 	}
-	if t == proxy.TypeTransaction {
+	switch {
+	case m.IsProbe():
+		message.BornHost = probeBornHost
+	case t == proxy.TypeTransaction:
 		message.BornHost = bornHost()
 	}
 

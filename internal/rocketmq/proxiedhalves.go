@@ -37,19 +37,27 @@ const (
 // producers rely on it; see docs/managed.md.
 const bornHostPrefix = "txsvc@"
 
+// probeBornHost lacks that prefix, because nobody may commit a probe.
+const probeBornHost = "txsvc-probe"
+
 var bornHost = sync.OnceValue(func() string {
 	host, _ := os.Hostname() // the name is only for people
 	return bornHostPrefix + host
 })
 
-// commitSent commits a half message that was just stored. After an error, the
-// message may still become visible, through this request or through a check-back.
-func (p *Proxied) commitSent(ctx context.Context, m *txn.Message, transactionID string) error {
-	return p.commit(ctx, proxy.Half{Topic: m.Topic, UniqKey: m.UniqKey, TransactionID: transactionID})
+// endSent commits a half message that was just stored, or rolls a probe back. After an
+// error, a message may still become visible, through this request or through a check-back.
+func (p *Proxied) endSent(ctx context.Context, m *txn.Message, transactionID string) error {
+	h := proxy.Half{Topic: m.Topic, UniqKey: m.UniqKey, TransactionID: transactionID}
+	if m.IsProbe() {
+		return p.remote.End(ctx, h, proxy.Rollback)
+	}
+
+	return p.commit(ctx, h)
 }
 
 func (p *Proxied) commit(ctx context.Context, h proxy.Half) error {
-	err := p.remote.Commit(ctx, h)
+	err := p.remote.End(ctx, h, proxy.Commit)
 	p.recordAnswer(err)
 	if err == nil {
 		return nil
@@ -68,16 +76,21 @@ func (p *Proxied) commit(ctx context.Context, h proxy.Half) error {
 	}
 }
 
-// End implements txn.Broker. It commits a half message that a check-back has
+// End implements txn.Broker. It ends a half message that a check-back has
 // asked about. It reports any other half message as gone, so that the service
 // sends the stored body. Such a half message dates from when the service
 // reached the brokers directly.
 func (p *Proxied) End(ctx context.Context, h txn.Half, d txn.Decision, _ time.Time) error {
-	if !h.FromCheck || d != txn.DecisionCommit {
+	if !h.FromCheck {
 		return halfGoneError(errors.New("a proxy cannot end a half message that it has not stored"))
 	}
 
-	return p.commit(ctx, proxy.Half{Topic: h.Topic, UniqKey: h.UniqKey, TransactionID: h.TransactionID, FromCheck: true})
+	asked := proxy.Half{Topic: h.Topic, UniqKey: h.UniqKey, TransactionID: h.TransactionID, FromCheck: true}
+	if d != txn.DecisionCommit {
+		return queryError(p.remote.End(ctx, asked, proxy.Rollback), "rolling a half message back")
+	}
+
+	return p.commit(ctx, asked)
 }
 
 // transactionTopics returns the known topics of the type TRANSACTION, sorted.
@@ -153,11 +166,49 @@ func (p *Proxied) receiveCheckbacks(ctx context.Context, pass func(*proxy.Checkb
 		}
 
 		heard.Store(true)
-		p.setListenErr(ctx, nil)
+		p.recordHeard()
 		if cb != nil {
 			pass(cb)
 		}
 	}
+}
+
+// recordHeard stores that the telemetry stream works.
+func (p *Proxied) recordHeard() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if !p.hasHeard() {
+		p.heardSince = time.Now()
+	}
+	p.heardAt = time.Now()
+	p.listenErr = nil
+}
+
+// hasHeard reports whether the proxy has answered one of the last two registrations. The
+// caller holds mu.
+func (p *Proxied) hasHeard() bool { return time.Since(p.heardAt) < 2*registerInterval }
+
+// MissedCheckbacks implements repair.Proxy.
+func (p *Proxied) MissedCheckbacks() (until time.Time, isListening bool) {
+	hasHalves := len(p.transactionTopics()) > 0
+
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+
+	switch {
+	case hasHalves && p.hasHeard():
+		return p.heardSince, true
+	case hasHalves:
+		return time.Now(), false
+	}
+
+	for _, route := range p.routes {
+		if route.Accepts(proxy.TypeUnspecified) { // it may turn out to be a TRANSACTION topic
+			return time.Time{}, false
+		}
+	}
+	return time.Time{}, true
 }
 
 // setListenErr stores why no check-backs arrive, or nil. It logs the first

@@ -51,6 +51,7 @@ func TestLocalModeIsRefused(t *testing.T) {
 		"two machines":          {proxy.TypeFIFO, []string{"10.0.0.1", "10.0.0.2"}, true},
 		"two host names":        {proxy.TypeFIFO, []string{"broker-a", "broker-b"}, true},
 		"one machine":           {proxy.TypeFIFO, []string{"10.0.0.1", "10.0.0.1"}, true},
+		"localhost":             {proxy.TypeFIFO, []string{"localhost", "localhost"}, true},
 		"half messages":         {proxy.TypeTransaction, []string{"10.0.0.1", "10.0.0.2"}, true},
 		"one broker":            {proxy.TypeFIFO, []string{"10.0.0.1"}, false},
 		"no queue is promised":  {proxy.TypeNormal, []string{"10.0.0.1", "10.0.0.2"}, false},

@@ -51,16 +51,18 @@ func (p *Proxied) acceptedQueues(topic string) []txn.Queue {
 	return p.accepted(topic)
 }
 
+// sendOne sends a message with a message group.
+type sendOne func(m *txn.Message, group string) (receipt, error)
+
 // sendAll sends messages of one topic one by one, because a proxy would choose
 // the queue of a batch itself.
-func (p *Proxied) sendAll(
-	ctx context.Context, list []txn.Message, send func(m *txn.Message, group string) error,
-) error {
+func (p *Proxied) sendAll(ctx context.Context, list []txn.Message, send sendOne) error {
 	if len(list) > 0 && list[0].Queue == txn.AnyQueue {
-		return sendToAnyQueue(list, send)
+		return p.sendToAnyQueue(ctx, list, send)
 	}
 
 	groups := make([]string, 0, len(list)) // of the messages that may be stored
+	var receipts []receipt
 	var last *proxiedRoute
 	var failure error
 
@@ -81,7 +83,9 @@ func (p *Proxied) sendAll(
 
 		group, err := p.groupFor(route, m)
 		if err == nil {
-			err = send(m, group)
+			var r receipt
+			r, err = send(m, group)
+			receipts = append(receipts, r)
 		}
 		if err == nil || txn.IsMaybeSent(err) {
 			groups = append(groups, group)
@@ -97,16 +101,24 @@ func (p *Proxied) sendAll(
 	}
 
 	doubt := p.confirmQueues(ctx, last, list, groups)
+	if doubt == nil { // otherwise the offsets may be those of other queues
+		for _, r := range receipts {
+			p.receipts.add(r)
+		}
+	}
+
 	return cmp.Or(failure, doubt)
 }
 
 // sendToAnyQueue sends messages of a NORMAL topic. They have no group, and need
 // no route.
-func sendToAnyQueue(list []txn.Message, send func(m *txn.Message, group string) error) error {
+func (p *Proxied) sendToAnyQueue(ctx context.Context, list []txn.Message, send sendOne) error {
 	for i := range list {
-		if err := send(&list[i], ""); err != nil {
+		r, err := send(&list[i], "")
+		if err != nil {
 			return batchError(i, err)
 		}
+		p.addNormalReceipt(ctx, list[i].Topic, r)
 	}
 
 	return nil

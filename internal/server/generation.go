@@ -206,6 +206,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		Tracer:       p.tracer,
 		Consumers:    mq,
 		Reconciler:   reconciler,
+		Losses:       store,
 		Memory:       p.requestMemory,
 		Replaced:     g.replaced,
 		Overload: http.Overload{

@@ -85,6 +85,8 @@ func (g *generation) adaptToClient(flowConfig *flow.Config, ports *delivery.Port
 		ports.Consumers = mq
 	case *rocketmq.Proxied:
 		ports.Broker = mq
+		ports.Proxy = mq
+		ports.Receipts = g.store
 		flowConfig.Refusals = mq.Refusals
 	}
 }

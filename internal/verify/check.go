@@ -28,7 +28,6 @@ type checker struct {
 	rowsUnread   bool // not all rows could be read, so a missing row may exist
 	unproved     struct{ lost, ghosts, answers uint64 }
 	leftBehind   uint64         // extra copies on retired brokers, which the service has announced as possible
-	cutOff       uint64         // missing messages that Excuses.CutOff names
 	sentAgain    uint64         // extra copies that Excuses.SentAgain and Excuses.Strayed allow
 	repairedLate uint64         // messages out of order that Excuses.Repaired allows
 	strays       map[uint32]int // copies in other queues that Excuses.Strayed has allowed so far
@@ -289,16 +288,10 @@ func (c *checker) isHalfDone(n uint32, f *fact) bool {
 // because the row or message may have appeared since.
 func (c *checker) suspects() (list []uint32) {
 	c.journal.facts.each(func(n uint32, f *fact) {
-		unmatched := f.flags.has(rowCommitted) != (f.copies > 0) && !c.isCutOff(n, f)
+		unmatched := f.flags.has(rowCommitted) != (f.copies > 0)
 		if unmatched || f.flags.has(rowPending) {
 			list = append(list, n)
 		}
 	})
 	return list
-}
-
-// isCutOff reports whether a committed transaction has no message because a
-// broker has lost the end of its log.
-func (c *checker) isCutOff(n uint32, f *fact) bool {
-	return f.flags.has(rowCommitted) && f.copies == 0 && c.excuses.cutOff(c.plan.id(n))
 }

@@ -50,7 +50,7 @@ func (c *checker) judgeAnswers(n uint32, f *fact, t transaction) {
 			"every answer said that nothing was changed",
 		},
 		{
-			observed.has(answeredDelivered) && f.copies == 0 && !c.isCutOff(n, f),
+			observed.has(answeredDelivered) && f.copies == 0,
 			FalseDelivered,
 			"an answer said delivered",
 		},

@@ -5,11 +5,11 @@ package verify
 // be nil. A report counts excused messages apart from violations.
 type Excuses struct {
 	// CutOff reports whether the message was visible in a part of the commit
-	// log that a broker has lost. A service behind a proxy cannot repair that,
-	// so the message may be missing, or may return behind later messages of its
-	// key.
+	// log that a broker has lost. Behind a proxy, only a later message reveals
+	// that. So the message must return, but may do so behind later messages of
+	// its key.
 	CutOff func(id string) bool
-	// Repaired is CutOff for a service that repairs the loss. The message must
+	// Repaired is CutOff for a service that reads the queues. The message must
 	// return, and in order within its queue. But if its key has moved to
 	// another broker, later messages there do not wait for it.
 	Repaired func(id string) bool

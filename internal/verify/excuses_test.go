@@ -27,19 +27,23 @@ func TestExcuses(t *testing.T) {
 	}
 
 	for name, tc := range map[string]struct {
-		excuse     string
-		happen     func(*scene)
-		want       map[string]uint64
-		cut, again uint64
+		excuse string
+		happen func(*scene)
+		want   map[string]uint64
+		again  uint64
 	}{
-		"cut off":              {"cut", func(s *scene) { s.drop(victim, false, true) }, nil, 1, 0},
-		"cut off, and back":    {"cut", func(*scene) {}, nil, 0, 0},
-		"cut off, and doubled": {"cut", same, map[string]uint64{Doubled: 1}, 0, 0},
+		"cut off": {
+			"cut",
+			func(s *scene) { s.drop(victim, false, true) },
+			map[string]uint64{Lost: 1, FalseDelivered: 1},
+			0,
+		},
+		"cut off, and back":    {"cut", func(*scene) {}, nil, 0},
+		"cut off, and doubled": {"cut", same, map[string]uint64{Doubled: 1}, 0},
 		"cut off, and a ghost": {
 			"cut",
 			func(s *scene) { s.drop(victim, true, false) },
 			map[string]uint64{Ghost: 1, FalseCommitted: 1},
-			0,
 			0,
 		},
 		"another one is lost": {
@@ -47,13 +51,12 @@ func TestExcuses(t *testing.T) {
 			func(s *scene) { s.drop(bystander, false, true) },
 			map[string]uint64{Lost: 1, FalseDelivered: 1},
 			0,
-			0,
 		},
-		"sent again":             {"again", same, nil, 0, 1},
-		"one copy too many":      {"again", twice(same), map[string]uint64{Doubled: 1}, 0, 1},
-		"sent again, elsewhere":  {"again", elsewhere, map[string]uint64{WrongQueue: 1}, 0, 1},
-		"strayed":                {"strayed", elsewhere, nil, 0, 1},
-		"strayed once too often": {"strayed", twice(elsewhere), map[string]uint64{Doubled: 1, WrongQueue: 1}, 0, 1},
+		"sent again":             {"again", same, nil, 1},
+		"one copy too many":      {"again", twice(same), map[string]uint64{Doubled: 1}, 1},
+		"sent again, elsewhere":  {"again", elsewhere, map[string]uint64{WrongQueue: 1}, 1},
+		"strayed":                {"strayed", elsewhere, nil, 1},
+		"strayed once too often": {"strayed", twice(elsewhere), map[string]uint64{Doubled: 1, WrongQueue: 1}, 1},
 		"only the stray is there": {
 			"strayed",
 			func(s *scene) {
@@ -61,7 +64,6 @@ func TestExcuses(t *testing.T) {
 				s.drop(victim, false, true)
 			},
 			map[string]uint64{Lost: 1, FalseDelivered: 1},
-			0,
 			1,
 		},
 	} {
@@ -80,8 +82,8 @@ func TestExcuses(t *testing.T) {
 			}[tc.excuse]
 
 			tc.happen(s)
-			if c := s.want(tc.want); c.cutOff != tc.cut || c.sentAgain != tc.again {
-				t.Errorf("got %d cut off and %d sent again, want %d and %d", c.cutOff, c.sentAgain, tc.cut, tc.again)
+			if c := s.want(tc.want); c.sentAgain != tc.again {
+				t.Errorf("got %d sent again, want %d", c.sentAgain, tc.again)
 			}
 		})
 	}

@@ -39,8 +39,6 @@ func (c *checker) judgeMessages(n uint32, f *fact, t transaction) {
 	wrongQueue := f.flags.has(wrongTopic)
 	for _, class := range f.violations(committed) {
 		switch {
-		case class == Lost && c.isCutOff(n, f):
-			c.cutOff++
 		case class == Lost && c.queuesUnread:
 			c.unproved.lost++
 		case class == Lost:

@@ -45,9 +45,7 @@ type Report struct {
 	// LeftBehind counts extra copies on retired brokers. The service has
 	// announced that they are possible, so they are no violation.
 	LeftBehind uint64 `json:"left_behind"`
-	// CutOff counts missing messages, and SentAgain extra copies, that
-	// [Excuses] name. They are no violations.
-	CutOff    uint64 `json:"cut_off,omitempty"`
+	// SentAgain counts the extra copies that [Excuses] name. They are no violations.
 	SentAgain uint64 `json:"sent_again,omitempty"`
 	// RepairedLate counts the messages that Excuses.Repaired allows to return
 	// after later messages of their key.
@@ -126,7 +124,6 @@ func (r *Report) fill(c *checker) {
 	r.Unsent = counts[Unsent]
 
 	r.LeftBehind = c.leftBehind
-	r.CutOff = c.cutOff
 	r.SentAgain = c.sentAgain
 	r.RepairedLate = c.repairedLate
 

@@ -125,12 +125,23 @@ func (w *world) newProxied(ctx context.Context, binary string) (*replica, error)
 type announced struct {
 	sentAgain map[string]int // the message had no answer and was sent again, or a check-back committed it
 	strayed   map[string]int // the proxy's route changed while the message was sent
+	resent    map[string]int // a repair has sent the message again, with all others of its time
 }
 
-// announced reads the log of that replica. The replica also counts suspected
-// duplicates, but the counter ends with each kill, and names no ids.
-func (w *world) announced() (announced, error) {
-	a := announced{make(map[string]int), make(map[string]int)}
+// announced reads the log and the history of that replica. The replica also counts
+// suspected duplicates, but the counter ends with each kill, and names no ids.
+func (w *world) announced(ctx context.Context) (announced, error) {
+	const resent = `SELECT json_object_agg(id, n) FROM (
+		SELECT transaction_id AS id, count(*) AS n FROM txsvc.history WHERE event = 'redelivered' GROUP BY 1) AS counts`
+
+	a := announced{sentAgain: make(map[string]int), strayed: make(map[string]int)}
+	err := retry(ctx, settleTimeout, func() error { // the pool may have sessions that a fault has ended
+		return w.proxiedDB.QueryRow(ctx, resent).Scan(&a.resent)
+	})
+	if err != nil {
+		return a, err
+	}
+
 	log, err := os.ReadFile(w.proxied.log)
 	for line := range bytes.Lines(log) {
 		var record struct{ Msg, ID string }

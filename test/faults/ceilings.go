@@ -18,11 +18,18 @@ type Ceilings struct {
 	HalvesSentAgain int `json:"halves_sent_again"`
 	// Stranded counts the messages in flight to brokers when they were retired.
 	Stranded int `json:"stranded"`
-	// CutOff counts, for each cut, the messages that a way begins within maxCut.
-	// Behind the proxy, it adds the backlog of that time. For the TRANSACTION topic,
-	// it also adds the half messages that hastyFaults may make a broker give up.
+	// Resent counts two copies of maxStretch for each cut, and for each injection that
+	// may cause a resend. It holds for each way behind the proxy.
+	Resent int `json:"resent"`
+	// CutOff counts, for each cut, the messages that package producer begins within maxCut.
+	// For the TRANSACTION topic, it counts the half messages that hastyFaults may make a
+	// broker give up.
 	CutOff map[Way]int `json:"cut_off"`
 }
+
+// maxStretch is the load that a service behind a proxy may resend at once: the time around
+// a cut, the backlog of the outage, and the copies of the cut before.
+const maxStretch = 2 * time.Minute
 
 // inFlight has the measurements of a run that its ceilings depend on.
 type inFlight struct {
@@ -43,17 +50,16 @@ func newCeilings(injections []Happened, measured inFlight) Ceilings {
 	}
 	begunWithin := func(d time.Duration) int { return int(measured.sideRate * d.Seconds()) }
 
-	for _, lost := range measured.cuts {
-		backlog := len(measured.proxied.peak(lost.at.Add(-maxCut), lost.at))
-		c.CutOff[Producer] += begunWithin(maxCut)
-		c.CutOff[Proxied] += begunWithin(maxCut) + backlog
-		c.CutOff[ProxiedHalves] += begunWithin(maxCut) + backlog
-	}
+	c.CutOff[Producer] = len(measured.cuts) * begunWithin(maxCut)
+	c.Resent = len(measured.cuts) * 2 * begunWithin(maxStretch)
 
 	for _, h := range injections {
 		copied, lost := halvesAtRisk(h)
 		c.HalvesSentAgain += begunWithin(copied)
 		c.CutOff[ProxiedHalves] += begunWithin(lost)
+		if mayCauseResend(h) {
+			c.Resent += 2 * begunWithin(maxStretch)
+		}
 	}
 
 	return c
@@ -88,6 +94,8 @@ func (r *Result) exceptions() []exception {
 	list := []exception{
 		{"announced copies behind a proxy", r.Ways[Proxied].Sweep.SentAgain, r.Ceilings.SentAgain},
 		{"announced copies in the TRANSACTION topic", r.Ways[ProxiedHalves].Sweep.SentAgain, r.Ceilings.HalvesSentAgain},
+		{"copies from resends behind a proxy", r.Ways[Proxied].Sweep.Resent, r.Ceilings.Resent},
+		{"copies from resends in the TRANSACTION topic", r.Ways[ProxiedHalves].Sweep.Resent, r.Ceilings.Resent},
 		{"copies on retired brokers", r.Sweep.LeftBehind, r.Ceilings.Stranded},
 		{"messages repaired late", r.Total.RepairedLate, r.Ceilings.Stranded},
 	}

@@ -44,15 +44,15 @@ func TestExcusesHaveCeilings(t *testing.T) {
 		repairedLate int
 		want         string
 	}{
-		{way: Proxied, sweep: Sweep{SentAgain: 4, CutOff: 57}},
+		{way: Proxied, sweep: Sweep{SentAgain: 4, Resent: 1200}},
 		{way: Ordered, sweep: Sweep{LeftBehind: 40}, repairedLate: 40},
 		{way: Proxied, sweep: Sweep{SentAgain: 5}, want: "5 announced copies behind a proxy, of at most 4"},
-		{way: Proxied, sweep: Sweep{CutOff: 58}, want: "58 messages cut off (behind a proxy), of at most 57"},
+		{way: Proxied, sweep: Sweep{Resent: 1201}, want: "1201 copies from resends behind a proxy, of at most 1200"},
 		{
 			way: ProxiedHalves, sweep: Sweep{SentAgain: 51},
 			want: "51 announced copies in the TRANSACTION topic, of at most 50",
 		},
-		{way: ProxiedHalves, sweep: Sweep{CutOff: 58}, want: "58 messages cut off (TRANSACTION topic), of at most 57"},
+		{way: ProxiedHalves, sweep: Sweep{CutOff: 1}, want: "1 messages cut off (TRANSACTION topic), of at most 0"},
 		{way: Producer, sweep: Sweep{CutOff: 51}, want: "51 messages cut off (package producer), of at most 50"},
 		{way: Outbox, sweep: Sweep{LeftBehind: 41}, want: "41 copies on retired brokers, of at most 40"},
 		{way: Ordered, repairedLate: 41, want: "41 messages repaired late, of at most 40"},

@@ -12,7 +12,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/consumers"
 )
 
-// Consumed counts what one consumer group got of the ways with a repair, and the
+// Consumed counts what one consumer group got from the replicas, and the
 // effects in its table.
 type Consumed struct {
 	Group      string `json:"group"`
@@ -26,6 +26,43 @@ type Consumed struct {
 	Caused     int    `json:"caused"`     // of these, repeats that txsvc may have caused
 	Derived    int    `json:"derived"`    // effects of derived messages
 	Second     int    `json:"second"`     // effects of the second installation's messages
+}
+
+// ConsumedWay counts what groupManaged got of one way.
+type ConsumedWay struct {
+	Way       Way `json:"way"`
+	Committed int `json:"committed"`
+	Missed    int `json:"missed"` // committed messages that the group never got
+	Repeats   int `json:"repeats"`
+}
+
+// judgeManagedGroup waits until groupManaged has caught up, and counts what it got.
+func (w *world) judgeManagedGroup(ctx context.Context, known excuses, result *Result) error {
+	for _, l := range []ledger{w.proxiedLedger(), w.halvesLedger()} {
+		entries, err := l.read(ctx)
+		if err != nil {
+			return fmt.Errorf("reading what group %s has to get: %w", groupManaged, err)
+		}
+		maps.DeleteFunc(entries, func(_ string, e entry) bool { return !e.committed })
+		ids := slices.Sorted(maps.Keys(entries))
+
+		due := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return known.lostHalves[id] })
+		for _, id := range w.consumers.Await(ctx, groupManaged, due, settleTimeout) {
+			result.addFinding("group %s never got %s", groupManaged, id)
+		}
+
+		deliveries := slices.DeleteFunc(w.consumers.Messages(groupManaged), func(m consumers.Message) bool {
+			return m.Topic != l.topic
+		})
+		result.BehindProxy = append(result.BehindProxy, ConsumedWay{
+			Way:       l.way,
+			Committed: len(ids),
+			Missed:    len(w.consumers.Missing(groupManaged, ids)),
+			Repeats:   consumers.Count(deliveries).Repeats(),
+		})
+	}
+
+	return nil
 }
 
 // expected is a committed message that each group has to get.
@@ -175,6 +212,11 @@ func (r *Result) printConsumers(w io.Writer) {
 			fmt.Fprintf(w, "; with the same ids: %d derived, %d of a second installation", c.Derived, c.Second)
 		}
 		fmt.Fprintln(w)
+	}
+
+	for _, c := range r.BehindProxy {
+		fmt.Fprintf(w, "group %s (%s): committed %d, missed %d, repeats %d\n",
+			groupManaged, c.Way, c.Committed, c.Missed, c.Repeats)
 	}
 
 	for _, d := range r.Deployments {

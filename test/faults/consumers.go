@@ -21,6 +21,9 @@ const (
 	groupDeployed = "deployed" // only if the plan has deploymentFault
 )
 
+// groupManaged reads the topics of the service behind the proxy, through the proxy.
+const groupManaged = "behind-the-proxy"
+
 // goConsumersGap is the time between the starts of the consumers in Go. They find a
 // restarted broker with their next heartbeats, so they also return that far apart.
 const goConsumersGap = 8 * time.Second
@@ -50,7 +53,7 @@ func (w *world) startConsumers(ctx context.Context, o Options) (err error) {
 
 	second := time.Now().Add(goConsumersGap)
 	err = errors.Join(w.startGoConsumer(binary),
-		w.startConsumer(groupUp), w.startConsumer(groupDown), w.startConsumer(groupProxied))
+		w.startConsumer(groupUp), w.startConsumer(groupDown), w.startConsumer(groupProxied), w.startConsumer(groupManaged))
 	if err != nil {
 		return err
 	}
@@ -70,6 +73,9 @@ func (w *world) describeGroup(name string) consumers.Group {
 	switch name {
 	case groupProxied:
 		g.Address = w.proxy.Remoting
+	case groupManaged:
+		g.Address = w.proxy.Remoting
+		g.Topics = []string{proxiedTopic, halvesTopic}
 	case groupUp:
 		g.Topics = append(g.Topics, sameIDsTopic)
 	}

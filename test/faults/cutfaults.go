@@ -244,7 +244,7 @@ func (c *cutter) cut(ctx context.Context, span time.Duration) (reused []remoting
 	w.cuts.add(c.name, lost)
 	w.cuts.protect(c.broker) // the rest is on the disk
 	c.protectedUntil = time.Now()
-	c.lost = append(c.lost, repairable(lost)...)
+	c.lost = slices.Concat(c.lost, repairable(lost), resentByProxy(lost))
 
 	delivered, failed := w.keepDelivered(ctx, repairable(lost))
 	c.delivered = delivered

@@ -93,6 +93,13 @@ func repairable(lost []remoting.Message) []remoting.Message {
 	})
 }
 
+// resentByProxy is repairable for the service behind the proxy.
+func resentByProxy(lost []remoting.Message) []remoting.Message {
+	return slices.DeleteFunc(slices.Clone(lost), func(m remoting.Message) bool {
+		return m.Topic != proxiedTopic && m.Topic != halvesTopic
+	})
+}
+
 // keepDelivered returns the messages that the service calls delivered.
 func (w *world) keepDelivered(ctx context.Context, messages []remoting.Message) ([]remoting.Message, error) {
 	ids := make([]string, len(messages))

@@ -76,7 +76,7 @@ func (w *world) ledgers() []ledger {
 	list := []ledger{
 		w.shopLedger(),
 		{External, externalTopic, w.readExternal},
-		sqlLedger(Proxied, proxiedTopic, w.proxiedDB, fmt.Sprintf(kindEntries, proxiedKinds[0].table)),
+		w.proxiedLedger(),
 		w.halvesLedger(),
 	}
 	for _, topic := range slices.Concat(publishedTopics, quietTopics) {
@@ -96,6 +96,10 @@ func (w *world) ledgers() []ledger {
 
 	slices.SortStableFunc(list, func(a, b ledger) int { return slices.Index(ways, a.way) - slices.Index(ways, b.way) })
 	return list
+}
+
+func (w *world) proxiedLedger() ledger {
+	return sqlLedger(Proxied, proxiedTopic, w.proxiedDB, fmt.Sprintf(kindEntries, proxiedKinds[0].table))
 }
 
 func (w *world) shopLedger() ledger { return sqlLedger(Producer, shopTopic, w.db, shopEntries) }

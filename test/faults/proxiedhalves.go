@@ -21,8 +21,6 @@ import (
 
 const (
 	halvesTopic = "faults-transaction"
-	// halfTopic is where a broker keeps the half messages of all topics.
-	halfTopic = "RMQ_SYS_TRANS_HALF_TOPIC"
 	// rejectedShare says that the database rejects one of so many requests.
 	rejectedShare = 10
 	// checkbackDelay is the longest wait of a half message for its first
@@ -84,8 +82,8 @@ func (w *world) awaitHalves(ctx context.Context, until time.Time) {
 }
 
 // readLostHalves returns the TX_IDs of the topic's half messages that a broker
-// has given up, lost in a cut, or left behind in RocksDB. No check-back can make
-// up for their lost commits.
+// has given up, or left behind in RocksDB. No check-back can make up for their
+// lost commits.
 func (w *world) readLostHalves(ctx context.Context, cuts []cut) (map[string]bool, error) {
 	ids := make(map[string]bool)
 	see := func(m *remoting.Message) {
@@ -96,7 +94,7 @@ func (w *world) readLostHalves(ctx context.Context, cuts []cut) (map[string]bool
 
 	for _, lost := range cuts {
 		for i := range lost.messages {
-			if m := &lost.messages[i]; m.Topic == halfTopic || m.Topic == givenUpTopic {
+			if m := &lost.messages[i]; m.Topic == givenUpTopic {
 				see(m)
 			}
 		}
@@ -135,6 +133,14 @@ func halvesAtRisk(h Happened) (copied, lost time.Duration) {
 	}
 
 	return 0, 0
+}
+
+// mayCauseResend reports whether the service behind the proxy may take an injection
+// for a loss, although it has erased nothing. Half messages in RocksDB have offsets of
+// their own, and a clock that jumps or a long outage looks like an absence.
+func mayCauseResend(h Happened) bool {
+	f, _ := faultNamed(h.Fault)
+	return h.Fault == "rocksdb-halves" || h.Fault == "database-clock" || !f.cuts && h.Took > checkbackDelay
 }
 
 func proxyKill(r *rand.Rand) event {

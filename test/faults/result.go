@@ -20,10 +20,7 @@ type Counts struct {
 	Doubled   int `json:"doubled"`
 	// Extra copies on a retired broker, which the service has announced as possible.
 	LeftBehind int `json:"left_behind"`
-	// Missing messages behind the proxy that were visible in a part of the log
-	// that a broker has lost.
-	CutOff    int `json:"cut_off"`
-	SentAgain int `json:"sent_again"` // extra copies that the service behind the proxy has announced
+	SentAgain  int `json:"sent_again"` // extra copies that the service behind the proxy has announced
 	// Repaired messages behind later ones of a key that has moved to another broker.
 	RepairedLate int `json:"repaired_late"`
 	Ghost        int `json:"ghost"`
@@ -48,7 +45,6 @@ func (c *Counts) add(o Counts) {
 	c.Lost += o.Lost
 	c.Doubled += o.Doubled
 	c.LeftBehind += o.LeftBehind
-	c.CutOff += o.CutOff
 	c.SentAgain += o.SentAgain
 	c.RepairedLate += o.RepairedLate
 	c.Ghost += o.Ghost
@@ -65,10 +61,10 @@ func (c *Counts) add(o Counts) {
 
 // String returns the counts for logs.
 func (c Counts) String() string {
-	return fmt.Sprintf("posted %d committed %d visible %d unknown %d cut_off %d "+
+	return fmt.Sprintf("posted %d committed %d visible %d unknown %d "+
 		"lost %d doubled %d ghost %d wrong_queue %d inversions %d false_answers %d other %d "+
 		"scheduled %d cancelled %d cancelled_too_late %d early %d",
-		c.Posted, c.Committed, c.Visible, c.Unknown, c.CutOff,
+		c.Posted, c.Committed, c.Visible, c.Unknown,
 		c.Lost, c.Doubled, c.Ghost, c.WrongQueue, c.Inversions, c.FalseAnswers, c.Other,
 		c.Scheduled, c.Cancelled, c.CancelledTooLate, c.Early)
 }
@@ -119,6 +115,8 @@ type Result struct {
 	Ways      map[Way]*WayResult `json:"ways"`
 	Ceilings  Ceilings           `json:"ceilings"`
 	Consumers []Consumed         `json:"consumers"`
+	// BehindProxy has the counts of groupManaged.
+	BehindProxy []ConsumedWay `json:"behind_proxy"`
 	// Erased counts the messages that cuts took from the groups' topics, without
 	// those of the other producer.
 	Erased      int          `json:"erased"`
@@ -217,12 +215,12 @@ func (r *Result) add(number int, round []plannedEvent, v *verdict) {
 // counts of its rounds, and the ways that it has met.
 func (r *Result) Print(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "fault\tinjected\tproved\tseconds\tposted during\tcommitted\tvisible\tcut off\t"+
+	fmt.Fprintln(t, "fault\tinjected\tproved\tseconds\tposted during\tcommitted\tvisible\t"+
 		"lost\tdoubled\tghost\twrong queue\tinversions\tfalse answers\tother\t")
 	line := func(name string, count int, proved string, took time.Duration, posted int, c Counts) {
-		fmt.Fprintf(t, "%s\t%d\t%s\t%.0f\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t\n",
+		fmt.Fprintf(t, "%s\t%d\t%s\t%.0f\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t\n",
 			name, count, proved, took.Seconds(), posted,
-			c.Committed, c.Visible, c.CutOff, c.Lost, c.Doubled, c.Ghost, c.WrongQueue, c.Inversions,
+			c.Committed, c.Visible, c.Lost, c.Doubled, c.Ghost, c.WrongQueue, c.Inversions,
 			c.FalseAnswers, c.Other)
 	}
 

@@ -24,10 +24,11 @@ type Sweep struct {
 	Committed int `json:"committed"` // messages
 	Visible   int `json:"visible"`
 	// Missing messages of a way without repair that were visible in a lost part
-	// of a log, or whose half message a broker has lost or given up; no violation.
+	// of a log, or whose half message a broker has given up; no violation.
 	CutOff    int `json:"cut_off"`
 	Back      int `json:"back"`       // messages that were visible in a lost part of a log, and are visible again
 	SentAgain int `json:"sent_again"` // extra copies that the service behind the proxy has announced; no violation
+	Resent    int `json:"resent"`     // extra copies from that service's repairs; no violation
 	// Extra copies on a retired broker, which the service has announced; no
 	// violation.
 	LeftBehind int `json:"left_behind"`
@@ -45,6 +46,7 @@ func (s *Sweep) add(o Sweep) {
 	s.CutOff += o.CutOff
 	s.Back += o.Back
 	s.SentAgain += o.SentAgain
+	s.Resent += o.Resent
 	s.LeftBehind += o.LeftBehind
 	s.Lost += o.Lost
 	s.Doubled += o.Doubled
@@ -78,6 +80,9 @@ func (w *world) sweep(ctx context.Context, result *Result) error {
 		result.addSweep(l.way, c.Sweep, c.findings)
 	}
 
+	if err := w.judgeManagedGroup(ctx, known, result); err != nil {
+		return err
+	}
 	return w.judgeConsumers(ctx, known, result)
 }
 
@@ -131,7 +136,7 @@ type excuses struct {
 func (w *world) readExcuses(ctx context.Context) (e excuses, err error) {
 	e.cuts = w.cuts.all()
 	e.leftBehind = make(map[string]bool)
-	e.announced, err = w.announced()
+	e.announced, err = w.announced(ctx)
 	if err != nil {
 		return e, err
 	}
@@ -341,15 +346,17 @@ func (c *comparison) judgeCommitted(name string, s *sighting) {
 		c.CutOff++
 	case s == nil || s.copies == 0 && !c.excused(s):
 		c.addFinding(&c.Lost, "%s has committed and is not visible", name)
-	case s.doubled && c.known.sentAgain[s.id] == 0:
+	case s.doubled && c.known.sentAgain[s.id]+c.known.resent[s.id] == 0:
 		c.addFinding(&c.Doubled, "%s was visible twice before a cut", name)
 	case s.copies == 0:
 		c.CutOff++
 	case s.copies == 1:
 	case s.copies == 2 && c.known.leftBehind[s.id]:
 		c.LeftBehind++
-	case s.copies-1 <= c.known.sentAgain[s.id] && !s.differ:
-		c.SentAgain += s.copies - 1
+	case s.copies-1 <= c.known.sentAgain[s.id]+c.known.resent[s.id] && !s.differ:
+		resent := min(s.copies-1, c.known.resent[s.id])
+		c.Resent += resent
+		c.SentAgain += s.copies - 1 - resent
 	default:
 		c.addFinding(&c.Doubled, "%s is visible %d times", name, s.copies)
 	}

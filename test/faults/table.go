@@ -82,6 +82,7 @@ func (r *Result) printWays(w io.Writer) error {
 		{"back after a cut", func(w *WayResult) int { return w.Sweep.Back }},
 		{"cut off", func(w *WayResult) int { return w.Sweep.CutOff }},
 		{"announced copies", func(w *WayResult) int { return w.Sweep.SentAgain + w.Sweep.LeftBehind }},
+		{"copies from resends", func(w *WayResult) int { return w.Sweep.Resent }},
 		{"lost", func(w *WayResult) int { return w.Sweep.Lost }},
 		{"doubled", func(w *WayResult) int { return w.Sweep.Doubled }},
 		{"ghost", func(w *WayResult) int { return w.Sweep.Ghost }},

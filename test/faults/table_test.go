@@ -130,7 +130,8 @@ func TestComparison(t *testing.T) {
 		"all there":             {visible: list{a, b}},
 		"lost":                  {visible: list{b}, want: Sweep{Lost: 1}},
 		"cut off":               {visible: list{b}, cut: list{a}, want: Sweep{Lost: 1}},
-		"cut off, no repair":    {way: Proxied, visible: list{b}, cut: list{a}, want: Sweep{CutOff: 1}},
+		"cut off, no repair":    {way: Producer, visible: list{b}, cut: list{a}, want: Sweep{CutOff: 1}},
+		"cut off, by proxy":     {way: Proxied, visible: list{b}, cut: list{a}, want: Sweep{Lost: 1}},
 		"only its half cut off": {way: Producer, visible: list{b}, cut: list{half}, want: Sweep{Lost: 1}},
 		"back after a cut":      {visible: list{a, b}, cut: list{a}, want: Sweep{Back: 1}},
 		"back too late":         {visible: list{b, a}, cut: list{a}, want: Sweep{Back: 1, Inversions: 1}},
@@ -146,6 +147,11 @@ func TestComparison(t *testing.T) {
 			visible:   list{a, b, a},
 			announced: announced{sentAgain: once},
 			want:      Sweep{SentAgain: 1},
+		},
+		"resent": {
+			visible:   list{a, b, a, a},
+			announced: announced{sentAgain: once, resent: once},
+			want:      Sweep{SentAgain: 1, Resent: 1},
 		},
 		"one copy too many": {
 			visible:   list{a, a, a, b},

@@ -107,5 +107,5 @@ func (t takeover) failOver(ctx context.Context, w *world, master int) ([]remotin
 		err = errors.Join(err, startAll(ctx, w.replicas))
 	}
 
-	return repairable(lost), err
+	return append(repairable(lost), resentByProxy(lost)...), err
 }

@@ -104,11 +104,11 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (t *trial, e
 
 	options.Journal = filepath.Join(w.dir, fmt.Sprintf("round-%d-proxied.journal", number))
 	copies := sync.OnceValue(func() announced { // the check asks only after everything is delivered
-		a, _ := w.announced() // without the log, no copy is excused
+		a, _ := w.announced(context.WithoutCancel(ctx)) // without the log, no copy is excused
 		return a
 	})
-	options.Excuses.CutOff = w.cuts.has // behind a proxy, the service cannot read the queues
-	options.Excuses.SentAgain = func(id string) int { return copies().sentAgain[id] }
+	options.Excuses.CutOff = w.cuts.has // the message that reveals a loss overtakes the erased ones
+	options.Excuses.SentAgain = func(id string) int { return copies().sentAgain[id] + copies().resent[id] }
 	options.Excuses.Strayed = func(id string) int { return copies().strayed[id] }
 
 	proxiedStack := w.verifyStack([]string{w.proxied.url()}, inProxiedDatabase(w.writableURL))
@@ -204,7 +204,6 @@ func (v *verdict) addRun(ctx context.Context, run *verify.Run) error {
 		Inversions:   int(r.Inversions),
 		FalseAnswers: int(r.FalseAnswers),
 		Other:        int(r.HalfDone+r.WrongContent+r.Unsent) + len(r.Unproven),
-		CutOff:       int(r.CutOff),
 		SentAgain:    int(r.SentAgain),
 		RepairedLate: int(r.RepairedLate),
 	})

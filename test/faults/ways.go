@@ -30,9 +30,8 @@ const (
 var ways = []Way{Half, Ordered, Outbox, External, Publish, Further, Producer, ProxiedHalves, Proxied}
 
 // isRepaired reports whether the service sends the messages of the way again
-// after a broker has lost them. Package producer has no rows, and a service
-// behind a proxy cannot read the queues.
-func (w Way) isRepaired() bool { return w != Producer && !w.isProxied() }
+// after a broker has lost them. Package producer has no rows.
+func (w Way) isRepaired() bool { return w != Producer }
 
 func (w Way) isProxied() bool { return w == Proxied || w == ProxiedHalves }
 

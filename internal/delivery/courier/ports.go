@@ -17,7 +17,7 @@ type Ports struct {
 	Evidence Evidence
 	Health   Health
 	// Connection identifies the present connection to a broker, or is 0. If it
-	// is nil, as behind a proxy, no message is held.
+	// is nil, no message is held.
 	Connection func(broker string) uint64
 	// Wake starts the delivery of a pending row.
 	Wake func(txn.Waiting)

@@ -73,7 +73,8 @@ func (d *Courier) Send(ctx context.Context, claims []txn.Claim) []Outcome {
 		outcomes[i].Claim = &claims[i]
 
 		n := streamKey{topic: claims[i].Message.Topic, queue: claims[i].Message.Queue}
-		if d.index == nil {
+		keepsPlace := claims[i].Resent && n.queue != txn.AnyQueue // a repair keeps the order of the whole queue
+		if d.index == nil && !keepsPlace {
 			h := fnv.New32a()
 			_, _ = h.Write([]byte(claims[i].Message.ShardKey))
 			n.part = h.Sum32() % proxiedStreams

@@ -97,14 +97,14 @@ func (w *Watch) findBusy(ctx context.Context) (now time.Time, topics map[string]
 	}
 
 	until := now.Add(-w.reconciler.margin())
-	topics, err = w.store.BusyTopics(ctx, w.logs.Brokers(), until.Add(-checkpointWindow), until, minCheckpointRows)
+	topics, err = w.store.BusyTopics(ctx, w.connections.Brokers(), until.Add(-checkpointWindow), until, minCheckpointRows)
 	return now, topics, err
 }
 
 // storeCheckpoint sends the half message of a checkpoint, unless the checkpoint
 // has no topic.
 func (w *Watch) storeCheckpoint(ctx context.Context, broker string, b *watchedBroker, c checkpoint) (err error) {
-	connection := w.logs.Connection(broker)
+	connection := w.connections.Connection(broker)
 	if c.topic == "" || w.holds.HoldsBroker(broker) || b.checkpointRefusedOn.Load() == connection {
 		return nil
 	}

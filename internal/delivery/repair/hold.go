@@ -37,7 +37,7 @@ func (w *Watch) repair(ctx context.Context, known txn.KnownBroker, b *watchedBro
 	if err == nil {
 		err = w.resendFirst(holding, known)
 	}
-	if w.logs.Connection(known.Name) != b.connection {
+	if w.connections.Connection(known.Name) != b.connection {
 		return ErrReconnected
 	}
 
@@ -69,10 +69,10 @@ func (w *Watch) resendFirst(ctx context.Context, known txn.KnownBroker) error {
 		return err
 	}
 
-	connection := w.logs.Connection(known.Name)
+	connection := w.connections.Connection(known.Name)
 	left := math.MaxInt
 	progress := time.Now()
-	for time.Since(progress) < 2*w.timing.Lease() && w.logs.Connection(known.Name) == connection {
+	for time.Since(progress) < 2*w.timing.Lease() && w.connections.Connection(known.Name) == connection {
 		ids, err := w.store.ResentIDs(ctx, known.Name, known.NoticedAt)
 		if err != nil || len(ids) == 0 {
 			return err
@@ -151,7 +151,7 @@ func (w *Watch) reviewLosses(ctx context.Context) {
 // review returns nil while the broker's messages are held.
 func (w *Watch) review(ctx context.Context, loss *txn.Loss) (*txn.Loss, error) {
 	answered := time.Now()
-	connection := w.logs.Connection(loss.Broker)
+	connection := w.connections.Connection(loss.Broker)
 	if w.holds.HoldsBroker(loss.Broker) {
 		return nil, nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/metrics"
 	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -26,6 +27,11 @@ type WatchPorts struct {
 	Scheduler *worker.Scheduler
 	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
 
+	// Behind a proxy, these replace Logs and Consumers.
+	Proxy    Proxy
+	Receipts ReceiptStore
+	Copies   metrics.Counter // counts the messages that may be visible twice
+
 	// Wake makes this replica look for rows to deliver.
 	Wake func()
 	// WakeAll makes all replicas look for rows to deliver.
@@ -37,6 +43,9 @@ func NewWatch(ports WatchPorts, config Config, timing txn.Timing, reg prometheus
 	w := &Watch{
 		store:     ports.Store,
 		logs:      ports.Logs,
+		proxy:     ports.Proxy,
+		receipts:  ports.Receipts,
+		copies:    ports.Copies,
 		evidence:  ports.Evidence,
 		scheduler: ports.Scheduler,
 		memory:    ports.Memory,
@@ -48,6 +57,10 @@ func NewWatch(ports WatchPorts, config Config, timing txn.Timing, reg prometheus
 		warnings:  rate.Sometimes{Interval: warnInterval},
 		createdAt: time.Now(),
 		brokers:   make(map[string]*watchedBroker),
+	}
+	w.connections = ports.Logs
+	if ports.Proxy != nil {
+		w.connections = ports.Proxy
 	}
 	w.registerMetrics(reg)
 
@@ -70,12 +83,12 @@ func (w *Watch) isGone(broker string) bool {
 
 	// A broker still counts as answering for a moment after its connection has
 	// ended.
-	return availability.IsGone(broker) || availability.IsRetired(broker) && w.logs.Connection(broker) == 0
+	return availability.IsGone(broker) || availability.IsRetired(broker) && w.connections.Connection(broker) == 0
 }
 
-// Reconciler compares rows with queues. It is nil for a nil Watch.
+// Reconciler compares rows with queues. It is nil behind a proxy, and for a nil Watch.
 func (w *Watch) Reconciler() *Reconciler {
-	if w == nil {
+	if w == nil || w.proxy != nil {
 		return nil
 	}
 
@@ -91,13 +104,17 @@ func (w *Watch) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { pause.Every(ctx, w.timing.PollInterval, nil, w.scheduleSteps) })
 	loops.Go(func() { pause.Every(ctx, w.timing.ProbeInterval, nil, w.followLosses) })
-	loops.Go(func() { pause.Every(ctx, w.timing.ProbeInterval, nil, w.reviewLosses) })
-	loops.Go(func() { pause.Later(ctx, heartbeatInterval, w.storeCheckpoints) })
+	if w.proxy != nil {
+		loops.Go(func() { pause.Later(ctx, heartbeatInterval, w.probeLogs) })
+	} else {
+		loops.Go(func() { pause.Every(ctx, w.timing.ProbeInterval, nil, w.reviewLosses) })
+		loops.Go(func() { pause.Later(ctx, heartbeatInterval, w.storeCheckpoints) })
+	}
 	loops.Wait()
 }
 
 func (w *Watch) scheduleSteps(context.Context) {
-	for _, broker := range w.logs.Brokers() {
+	for _, broker := range w.connections.Brokers() {
 		w.scheduler.Wake(w, txn.Group{Broker: broker})
 	}
 }
@@ -119,7 +136,7 @@ func (w *Watch) forEachBroker(ctx context.Context, do func(context.Context, stri
 	defer cancel()
 
 	var all sync.WaitGroup
-	for _, broker := range w.logs.Brokers() {
+	for _, broker := range w.connections.Brokers() {
 		all.Go(func() { _ = do(ctx, broker, w.stateOf(broker)) })
 	}
 	all.Wait()

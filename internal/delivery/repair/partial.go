@@ -28,7 +28,7 @@ func (h partialHold) equal(other partialHold) bool {
 func (w *Watch) comparedBrokers() []*watchedBroker {
 	var list []*watchedBroker
 	for name, b := range w.brokers {
-		if b.reason != "" && b.connection != 0 && b.connection == w.logs.Connection(name) {
+		if b.reason != "" && b.connection != 0 && b.connection == w.connections.Connection(name) {
 			list = append(list, b)
 		}
 	}

@@ -3,7 +3,8 @@
 //
 // The [Watch] notices when a broker may have lost messages (watch.go), holds
 // other messages back, and resends the lost ones first (hold.go, partial.go).
-// Behind a proxy nothing can be repaired, and the Watch is nil.
+// Behind a proxy, the Watch follows receipts (receipts.go), and resends a whole
+// stretch of time (stretch.go).
 //
 // The [Reconciler] compares delivered rows with the brokers' queues, and makes
 // the rows of missing messages pending again.
@@ -141,18 +142,23 @@ type Store interface {
 	HandleLosses(ctx context.Context, before time.Time) error
 }
 
+// Connections knows the brokers.
+type Connections interface {
+	// Brokers returns the names of the known brokers.
+	Brokers() []string
+	// Connection identifies the present connection to the broker, or is 0. A
+	// broker does not restart during a connection.
+	Connection(broker string) uint64
+}
+
 // Logs reads what brokers have stored. Its times are by the broker's clock. An
 // error has txn.ReasonNoQueue if the broker lacks the topic, and
 // txn.ReasonWithheld if it does not let the service read the queue.
 type Logs interface {
 	// Index stores and finds checkpoints, which are index probes to the broker.
 	evidence.Index
+	Connections
 
-	// Brokers returns the names of the known brokers.
-	Brokers() []string
-	// Connection identifies the present connection to the broker, or is 0. A
-	// broker does not restart during a connection.
-	Connection(broker string) uint64
 	// Incarnation asks the broker to describe itself, which is costly for the broker.
 	Incarnation(ctx context.Context, broker string) (txn.Incarnation, error)
 	// Offset returns the offset of the first message that was stored at this
@@ -215,11 +221,6 @@ type Reconciler struct {
 // NewReconciler returns a Reconciler.
 func NewReconciler(ports Ports, config Config, timing txn.Timing) *Reconciler {
 	return &Reconciler{ports: ports, config: config, timing: timing}
-}
-
-// Losses returns the losses of the last 30 days and all that wait, newest first.
-func (r *Reconciler) Losses(ctx context.Context) ([]txn.Loss, error) {
-	return r.ports.Store.Losses(ctx)
 }
 
 // topics is Store.AllTopics with the topics of this service, which may not be

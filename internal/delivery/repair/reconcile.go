@@ -108,7 +108,7 @@ func (job *reconciliation) prepare(ctx context.Context) (err error) {
 		})
 	}
 
-	job.losses, err = job.reconciler.Losses(ctx)
+	job.losses, err = job.reconciler.ports.Store.Losses(ctx)
 	return err
 }
 

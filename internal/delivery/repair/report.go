@@ -194,7 +194,7 @@ func (w *Watch) Degraded() map[string]string {
 	reasons := make(map[string]string)
 	for name, b := range w.brokers {
 		switch {
-		case b.reason == "" || w.logs.Connection(name) == 0:
+		case b.reason == "" || w.connections.Connection(name) == 0:
 		case len(b.partial.topics) > 0 && b.reason == comparingReason:
 			reasons[name] = "the broker has lost messages; new messages of these topics wait until " +
 				"their consumers have reconnected: " + strings.Join(b.partial.topics, ", ")

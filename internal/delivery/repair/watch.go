@@ -42,8 +42,12 @@ const (
 // messages, because those would take offsets that consumers have passed. Topics
 // that have lost nothing go on earlier. A nil Watch does nothing.
 type Watch struct {
+	connections Connections
+	logs        Logs  // nil behind a proxy
+	proxy       Proxy // nil with name servers
+	receipts    ReceiptStore
+
 	store     Store
-	logs      Logs
 	evidence  Evidence
 	scheduler *worker.Scheduler
 	memory    *budget.Pool
@@ -55,6 +59,7 @@ type Watch struct {
 
 	reconciler  *Reconciler
 	lost        metrics.Counters
+	copies      metrics.Counter
 	waiting     *prometheus.GaugeVec
 	unchecked   *prometheus.GaugeVec
 	groupsAhead *prometheus.GaugeVec
@@ -88,6 +93,11 @@ type watchedBroker struct {
 	partial      partialHold // zero: all topics wait, or none
 	partialUntil time.Time   // no message has passed a partial hold later
 
+	// Behind a proxy.
+	receipts  txn.Receipts // taken, and not stored yet
+	readAt    time.Time    // when the receipts of all replicas were last read
+	stretchAt time.Time    // the NoticedAt of the resend that compareAt is for
+
 	checkpointRefusedOn atomic.Uint64 // a connection; storeCheckpoint writes it outside of the steps
 }
 
@@ -97,7 +107,7 @@ func (w *Watch) IsStarting() bool {
 	if w == nil || time.Since(w.createdAt) > maxStartTime {
 		return false
 	}
-	if !slices.ContainsFunc(w.logs.Brokers(), func(name string) bool { return w.logs.Connection(name) != 0 }) {
+	if !slices.ContainsFunc(w.connections.Brokers(), func(name string) bool { return w.connections.Connection(name) != 0 }) {
 		return false
 	}
 
@@ -163,7 +173,11 @@ func (w *Watch) Step(ctx context.Context, g txn.Group) (more bool) {
 
 	if err != nil && ctx.Err() == nil {
 		if !b.released && b.reason != "" {
-			w.withLock(func() { b.reason = comparingReason + "; the last try has failed: " + txn.FailureReason(err) })
+			reason := comparingReason
+			if w.proxy != nil {
+				reason = resendingReason
+			}
+			w.withLock(func() { b.reason = reason + "; the last try has failed: " + txn.FailureReason(err) })
 			w.warnings.Do(func() {
 				w.log.WarnContext(ctx, "failed to compare recent deliveries with the broker's queues; retrying",
 					"broker", g.Broker, "error", err)
@@ -182,7 +196,11 @@ const comparingReason = "the service checks the broker's queues after each resta
 // follow stores the incarnation of a new connection, has the recent deliveries
 // compared if the database asks for that, and then releases the connection.
 func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error {
-	connection := w.logs.Connection(name)
+	if w.proxy != nil {
+		return w.followReceipts(ctx, name, b)
+	}
+
+	connection := w.connections.Connection(name)
 	if connection == 0 || connection != b.connection {
 		if err := w.recordLastSeen(ctx, name, b); err != nil || connection == 0 {
 			return err
@@ -247,6 +265,9 @@ func (w *Watch) holdForOtherIncarnation(b *watchedBroker) {
 // recordLastSeen stores when the last incarnation answered, so that the comparison
 // for the next one need not go further back than necessary.
 func (w *Watch) recordLastSeen(ctx context.Context, name string, b *watchedBroker) error {
+	if w.proxy != nil {
+		return w.storeLastReceipts(ctx, name)
+	}
 	if !b.storedAt.Before(b.answeredAt) {
 		return nil
 	}
@@ -265,7 +286,7 @@ func (w *Watch) recordIncarnation(ctx context.Context, name string, b *watchedBr
 	if err != nil && !b.keepsFailing() { // in the end, the broker counts as one that does not describe itself
 		return err
 	}
-	if w.logs.Connection(name) != connection {
+	if w.connections.Connection(name) != connection {
 		return ErrReconnected
 	}
 

@@ -21,6 +21,7 @@ type Config struct {
 	Records      Records
 	Routes       Routes
 	Reconciler   Reconciler // nil: the service is behind a proxy
+	Losses       Losses
 	Activity     Activity
 	Audit        audit.Store
 

@@ -24,6 +24,10 @@ type Reconciler interface {
 	// Restore makes one delivered message pending again if its broker lacks it.
 	// by is the name of the principal who asks.
 	Restore(ctx context.Context, id, by string) (txn.Verdict, error)
+}
+
+// Losses has the losses of brokers.
+type Losses interface {
 	// Losses returns the recent losses of brokers, newest first.
 	Losses(ctx context.Context) ([]txn.Loss, error)
 }
@@ -35,7 +39,7 @@ const maxReconciliations = 2
 
 var (
 	errProxied = txn.Errorf(txn.CodeConflict, "the service is behind a proxy (TXSVC_PROXY), "+
-		"which does not let it read the queues: it can neither find nor repair lost messages")
+		"which does not let it read the queues: it cannot compare them with its rows")
 
 	errBusy = &txn.Error{
 		Code:       txn.CodeOverloaded,
@@ -216,11 +220,7 @@ type lossesJSON struct {
 // ListLosses answers with the recent losses of brokers. Like /readyz and the
 // metrics, they are about the messages of all tenants.
 func (h *Handlers) ListLosses(w http.ResponseWriter, r *http.Request) error {
-	if h.Reconciler == nil {
-		return errProxied
-	}
-
-	losses, err := h.Reconciler.Losses(r.Context())
+	losses, err := h.Losses.Losses(r.Context())
 	if err != nil {
 		return withErrorCode(err)
 	}

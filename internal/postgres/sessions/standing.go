@@ -30,8 +30,8 @@ const HiddenTTL = 10 * time.Minute
 var (
 	writtenTables = []string{
 		"activity", "audit", "backlog", "brokers", "cursor_key", "held_lines", "history", "known_queues", "losses",
-		"prepared", "producers", "published", "retention", "retired_brokers", "senders", "sending", "topic_queues",
-		"topics", "transactions", "visible",
+		"prepared", "producers", "published", "receipts", "retention", "retired_brokers", "senders", "sending",
+		"topic_queues", "topics", "transactions", "visible",
 	}
 	keyedTables = slices.Concat(writtenTables, []string{"api_keys", "publishers"})
 )

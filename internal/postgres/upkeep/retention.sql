@@ -40,6 +40,10 @@ UPDATE txsvc.transactions SET body = NULL WHERE ctid = ANY (ARRAY(
         -- is away may come back without the messages.
         AND delivered_at <
             coalesce((SELECT seen_at FROM txsvc.brokers b WHERE b.broker = t.broker), now()) - @age::interval
+        -- Behind a proxy, only the next receipt shows a loss, however late it comes.
+        AND (delivered_at >= ((SELECT jsonb_object_agg(b.broker, (
+                SELECT max(period) FROM txsvc.receipts r WHERE r.broker = b.broker COLLATE "C" AND r.run = b.run COLLATE "C"))
+            FROM txsvc.brokers b) ->> t.broker)::timestamptz - @age::interval) IS NOT TRUE
         -- No open loss may still need the body.
         AND NOT EXISTS (SELECT FROM txsvc.losses l WHERE l.broker = t.broker
             AND (l.state = 'waiting'

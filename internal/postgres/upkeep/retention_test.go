@@ -248,7 +248,9 @@ func TestBodiesAreDropped(t *testing.T) {
 	e := setup(t)
 	e.exec(`INSERT INTO txsvc.brokers (broker, run, seen_at, known_since)
 			VALUES ('up', '', now(), now()), ('away', '', now() - interval '90 minutes', now()),
-				('waits', '', now(), now());
+				('waits', '', now(), now()), ('quiet', 'a', now(), now());
+		INSERT INTO txsvc.receipts VALUES ('quiet', 'a', now() - interval '2 hours', 't 0', 0, 9, now()),
+			('up', 'an earlier run', now() - interval '2 hours', 't 0', 0, 9, now());
 		INSERT INTO txsvc.losses VALUES ('waits', now(), 'waiting', now(), now(), 1, 0, true, '[]');
 		INSERT INTO txsvc.transactions (id, broker, delivered_at, drops_body, kind, state, delivery, shard_key,
 			topic, tag, queue_id, selector, reason,
@@ -258,7 +260,8 @@ func TestBodiesAreDropped(t *testing.T) {
 		FROM (VALUES ('old', 'up', 120, true), ('behind a proxy', 'unknown', 120, true),
 			('long before it went', 'away', 160, true),
 			('young', 'up', 50, true), ('kept', 'up', 120, NULL), ('just before it went', 'away', 120, true),
-			('lost', 'waits', 120, true))
+			('lost', 'waits', 120, true),
+			('the last receipt', 'quiet', 120, true), ('long before the last receipt', 'quiet', 190, true))
 			AS r (id, broker, minutes, drops)`)
 
 	e.sweep(e.retention())
@@ -267,7 +270,8 @@ func TestBodiesAreDropped(t *testing.T) {
 	if err := e.side.QueryRow(t.Context(), withoutBody).Scan(&got); err != nil {
 		t.Fatal(err)
 	}
-	if want := []string{"behind a proxy", "long before it went", "old"}; !slices.Equal(got, want) {
+	want := []string{"behind a proxy", "long before it went", "long before the last receipt", "old"}
+	if !slices.Equal(got, want) {
 		t.Errorf("got %q without a body, want %q", got, want)
 	}
 }

@@ -14,23 +14,31 @@ type Half struct {
 	FromCheck     bool // it came with a check-back
 }
 
-// Numbers of the enumerations TransactionResolution and TransactionSource.
+// Resolution is the end of a half message.
+type Resolution int
+
+// The resolutions, with their numbers in the protocol.
 const (
-	resolutionCommit  = 1
+	Commit   Resolution = 1
+	Rollback Resolution = 2
+)
+
+// Numbers of the enumeration TransactionSource.
+const (
 	sourceClient      = 1
 	sourceServerCheck = 2
 )
 
-// Commit asks the proxy to commit a half message. The proxy answers without
-// waiting for the broker, so success does not prove that the message is visible.
-func (c *Client) Commit(ctx context.Context, h Half) error {
+// End asks the proxy to end a half message. The proxy answers without waiting
+// for the broker, so success does not prove that a committed message is visible.
+func (c *Client) End(ctx context.Context, h Half, r Resolution) error {
 	source := int64(sourceClient)
 	if h.FromCheck {
 		source = sourceServerCheck
 	}
 
 	request := record{}.part(1, resource(c.namespace, h.Topic)).text(2, h.UniqKey).text(3, h.TransactionID).
-		number(4, resolutionCommit).number(5, source)
+		number(4, int64(r)).number(5, source)
 	answer, err := c.call(ctx, methodEnd, request)
 	if err != nil {
 		return err

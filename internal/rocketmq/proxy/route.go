@@ -147,7 +147,8 @@ func isLocal(byBroker map[string][]byte) bool {
 			return false
 		}
 
-		if net.ParseIP(hosts[0]) != nil || last != "" && hosts[0] != last {
+		isMachine := net.ParseIP(hosts[0]) != nil || strings.HasSuffix(hosts[0], "localhost")
+		if isMachine || last != "" && hosts[0] != last {
 			return true
 		}
 		last = hosts[0]

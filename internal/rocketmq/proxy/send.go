@@ -20,29 +20,47 @@ type Message struct {
 	DeliverAt  time.Time // zero: at once
 }
 
-// Send stores one message. For a half message, it returns the id that
-// [Client.Commit] needs. A [StatusError] has the proxy's answer, and
+// Receipt is the answer for a stored message.
+type Receipt struct {
+	// Offset is the message's place in its queue. A half message has a place in the
+	// broker's one queue of half messages.
+	Offset        int64
+	TransactionID string // of a half message, for [Client.End]
+}
+
+// Send stores one message. A [StatusError] has the proxy's answer, and
 // [ErrNotSent] means that nothing was sent. After any other error, the message
 // may be stored now or later.
-func (c *Client) Send(ctx context.Context, m *Message) (transactionID string, err error) {
+func (c *Client) Send(ctx context.Context, m *Message) (r Receipt, err error) {
 	answer, err := c.call(ctx, methodSend, record{}.part(1, m.record(c.namespace)))
 	if err != nil {
-		return "", err
+		return r, err
 	}
 
 	// With a single message, the answer's overall status is the message's.
 	if err := readAnswerStatus(answer); err != nil {
-		return "", err
+		return r, err
 	}
 
 	err = readFields(answer, func(field uint64, bytes []byte, _ int64) error {
 		if field != 2 {
 			return nil
 		}
-		return readTexts(bytes, map[uint64]*string{3: &transactionID})
+		return readFields(bytes, r.readEntry)
 	})
 
-	return transactionID, err
+	return r, err
+}
+
+// readEntry reads a field of a SendResultEntry.
+func (r *Receipt) readEntry(field uint64, bytes []byte, number int64) error {
+	switch field {
+	case 3:
+		r.TransactionID = string(bytes)
+	case 4:
+		r.Offset = number
+	}
+	return nil
 }
 
 // record encodes the message as protocol buffers.

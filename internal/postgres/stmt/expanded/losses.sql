@@ -55,6 +55,40 @@ WHERE state = 'repairing'
         WHERE (t.delivery = 'pending' AND t.lease_until < 'infinity') AND (t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}')) AND t.broker = l.broker AND t.resent_at >= l.noticed_at);
 
 
+-- $1: logs
+-- $2: ranks
+-- $3: offsets
+-- $4: ages
+-- $5: broker
+-- $6: incarnation
+-- $7: kept
+-- $8: forgets
+-- $9: unread
+PREPARE losses_exchangeReceipts AS
+WITH news AS MATERIALIZED (
+    SELECT * FROM unnest($1::text[], $2::int[], $3::bigint[], $4::interval[]) AS n (log, rank, high, age)),
+stored AS (
+    INSERT INTO txsvc.receipts AS r (broker, run, period, log, rank, high, since)
+    SELECT $5::text, $6::text, date_bin(interval '10 seconds', now(), 'epoch'), log, rank, high, now() - age
+    FROM news ORDER BY log, rank
+    ON CONFLICT (broker, run, period, log, rank) DO UPDATE
+    SET high = greatest(r.high, excluded.high), since = least(r.since, excluded.since)
+    RETURNING set_config('synchronous_commit', 'off', true)),
+forgotten AS (
+    DELETE FROM txsvc.receipts WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM txsvc.receipts
+        WHERE broker = $5 AND run = $6 AND period < now() - $7::interval
+            AND $8::boolean AND (log, rank) IN (SELECT log, rank FROM news)
+        FOR UPDATE SKIP LOCKED)))
+SELECT broker, run, comparing, greatest(noticed_at, known_since), seen_at, known_since, run_changed,
+    (SELECT jsonb_agg(highs) FROM (
+        SELECT log, rank, max(high) AS "offset" FROM txsvc.receipts r
+        WHERE r.broker = $5 AND r.run = b.run COLLATE "C" AND r.period >= coalesce(
+            CASE WHEN b.run = $6 THEN now() - $9::interval - 2 * interval '10 seconds' END, '-infinity')
+        GROUP BY log, rank) AS highs)
+FROM txsvc.brokers b WHERE broker = $5;
+
+
 -- $1: since
 -- $2: until
 -- $3: broker
@@ -98,6 +132,16 @@ SELECT topic COLLATE "default", -1, true, false FROM txsvc.senders
 WHERE places IS NOT NULL AND until < $1 + $3::interval
 UNION
 SELECT '', -1, true, false FROM pending HAVING count(*) = 100000;
+
+
+-- $1: margin
+-- $2: broker
+-- $3: listened
+-- $4: unseen
+PREPARE losses_recordAbsence AS
+UPDATE txsvc.brokers
+SET run_changed = false, comparing = true, noticed_at = clock_timestamp(), known_since = seen_at - $1::interval
+WHERE broker = $2 AND NOT comparing AND seen_at < now() - $3::interval - $4::interval;
 
 
 -- $1: broker
@@ -156,6 +200,42 @@ SET state = CASE WHEN l.state = 'waiting' THEN l.state ELSE excluded.state END,
     last_at = greatest(l.last_at, excluded.last_at),
     unreadable = coalesce($10::jsonb, l.unreadable)
 WHERE l.state <> 'handled';
+
+
+-- $1: broker
+-- $2: is_listening
+PREPARE losses_recordPresence AS
+INSERT INTO txsvc.brokers AS b (broker, run, seen_at, known_since) VALUES ($1, gen_random_uuid(), now(), now())
+ON CONFLICT (broker) DO UPDATE SET seen_at = now() WHERE $2::boolean AND NOT b.comparing;
+
+
+-- $1: suspects
+-- $2: offset
+-- $3: broker
+-- $4: incarnation
+-- $5: log
+-- $6: rank
+-- $7: margin
+PREPARE losses_recordSetback AS
+WITH suspects AS MATERIALIZED (
+    SELECT broker, run FROM txsvc.brokers WHERE broker = ANY ($1::text[]) ORDER BY broker FOR UPDATE),
+history AS MATERIALIZED (
+    SELECT min(since) FILTER (WHERE high >= $2) AS first_lost,
+        max(period) FILTER (WHERE high >= $2) AS last_lost,
+        max(period) FILTER (WHERE high < $2 AND rank > 0) AS last_intact
+    FROM txsvc.receipts WHERE broker = $3 AND run = $4 AND log = $5 AND rank = $6),
+asked AS (
+    UPDATE txsvc.brokers b
+    SET run = gen_random_uuid(), run_changed = true, comparing = true, noticed_at = clock_timestamp(),
+        known_since = least(least(h.first_lost, h.last_intact, now()) - $7::interval,
+            CASE WHEN b.comparing THEN b.known_since END),
+        seen_at = coalesce(h.last_lost, now())
+    FROM history h
+    WHERE b.broker = ANY ($1) AND EXISTS (SELECT FROM suspects WHERE broker = $3 AND run = $4)
+    RETURNING b.broker),
+forgotten AS (
+    DELETE FROM txsvc.receipts WHERE broker = ANY (ARRAY(SELECT broker FROM asked)))
+SELECT FROM asked;
 
 
 -- $1: pause

@@ -54,6 +54,9 @@ UPDATE txsvc.transactions SET body = NULL WHERE ctid = ANY (ARRAY(
         AND delivered_at < now() - $3::interval
         AND delivered_at <
             coalesce((SELECT seen_at FROM txsvc.brokers b WHERE b.broker = t.broker), now()) - $3::interval
+        AND (delivered_at >= ((SELECT jsonb_object_agg(b.broker, (
+                SELECT max(period) FROM txsvc.receipts r WHERE r.broker = b.broker COLLATE "C" AND r.run = b.run COLLATE "C"))
+            FROM txsvc.brokers b) ->> t.broker)::timestamptz - $3::interval) IS NOT TRUE
         AND NOT EXISTS (SELECT FROM txsvc.losses l WHERE l.broker = t.broker
             AND (l.state = 'waiting'
                 OR l.unreadable <> '[]' AND t.delivered_at BETWEEN l.seen_at - $3::interval AND l.noticed_at))
