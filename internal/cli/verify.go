@@ -20,7 +20,7 @@ type verifyCommand struct {
 	URL         []string      `name:"url" env:"TXSVC_VERIFY_URL,TXSVC_URL" placeholder:"URL" help:"Base URLs of the replicas, comma-separated; default: TXSVC_LISTEN, a running txsvc dev, or http://127.0.0.1:8080."`
 	Listen      string        `hidden:"" env:"TXSVC_LISTEN" help:"Where the service listens, in place of --url."`
 	Header      []string      `env:"TXSVC_VERIFY_HEADER" placeholder:"NAME:VALUE" help:"Header to add to each request, such as a proxy's credentials."`
-	APIKey      server.Secret `name:"api-key" env:"TXSVC_API_KEY" placeholder:"KEY" help:"API key of each request: it needs the scopes submit and read."`
+	APIKey      server.Secret `name:"api-key" env:"TXSVC_API_KEY" placeholder:"KEY" help:"API key of each request: it needs the scopes submit and read, and read:payload if a kind publishes its result."`
 	DatabaseURL string        `env:"TXSVC_DATABASE_URL" placeholder:"URL" help:"PostgreSQL URL. Without it, transactions are read through the API."`
 	server.Cluster
 	Dir string `default:".txsvc" help:"Directory of a running txsvc dev, used if no name servers are set."`

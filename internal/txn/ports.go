@@ -85,6 +85,9 @@ type Prepared struct {
 	Asked      int  // questions to its participant so far, this one included
 	Expired    bool // its expiry has passed
 	ExpiryRule ExpiryRule
+	// TakesResult says that the row has no body, because its kind had body: result.
+	// Only FindPrepared sets it.
+	TakesResult bool
 }
 
 // OverdueAfter is the age at which a prepared transaction without an expiry

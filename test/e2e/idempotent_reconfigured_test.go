@@ -252,8 +252,10 @@ kinds:
 	}
 
 	// The row decides, and not what its kind has become.
+	assertResult(key, "POST /v1/transactions", bodyWithID("open", `, "kind": "external"`), false)
 	s.reload(`kinds: {payload: {topic: %s, delivery: outbox, body: result, local: {sql: select 7 as n}}}`)
 	assertResult(key, "GET /v1/transactions/payload", "", true)
 	assertResult(key, "GET /v1/transactions/result", "", false)
 	assertResult(key, "POST /v1/transactions/result/commit", "", false)
+	s.assertCode(key, "POST /v1/transactions/open/commit", "", http.StatusBadRequest, "invalid_request")
 }

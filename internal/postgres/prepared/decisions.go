@@ -27,7 +27,7 @@ func New(db *postgres.DB, table *rows.Table) *Decisions { return &Decisions{db: 
 // FindPrepared returns the prepared rows among the ids; see txn.Store.
 func (s *Decisions) FindPrepared(ctx context.Context, ids []string) (map[string]txn.Prepared, error) {
 	found, err := postgres.CollectMap(ctx, s.db, func(row pgx.Row) (_ string, p txn.Prepared, err error) {
-		err = row.Scan(&p.ID, &p.Tenant, &p.Kind, &p.Topic, &p.ShardKey, &p.Ordered, &p.PreparedAt)
+		err = row.Scan(&p.ID, &p.Tenant, &p.Kind, &p.Topic, &p.ShardKey, &p.Ordered, &p.TakesResult, &p.PreparedAt)
 		return p.ID, p, err
 	}, selectPrepared, stmt.Args{"ids": ids})
 	return found, postgres.Wrap(err, "looking for prepared transactions")

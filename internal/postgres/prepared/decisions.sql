@@ -1,5 +1,5 @@
 -- name: selectPrepared
-SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, p.prepared_at
+SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, t.body IS NULL, p.prepared_at
 FROM txsvc.prepared AS p JOIN txsvc.transactions AS t ON t.id = p.id
 WHERE p.id = ANY (@ids) AND t.state = 'prepared';
 

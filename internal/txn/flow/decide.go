@@ -133,12 +133,18 @@ func failAll(answers []txn.DecisionAnswer, err error) []txn.DecisionAnswer {
 // checkDecision checks the result and payload of a decision against the limits
 // and schema of the kind.
 func (s *Service) checkDecision(d *txn.DecisionRequest, p *txn.Prepared) error {
-	kind := &txn.Kind{Name: p.Kind} // for a kind that is no longer configured
+	kind := txn.Kind{Name: p.Kind} // for a kind that is no longer configured
 	if known, ok := s.kinds[p.Kind]; ok {
-		kind = known.kind
+		kind = *known.kind
 	}
 
-	return d.Check(kind)
+	// The row says where the body comes from, whatever the kind has become.
+	kind.Body = txn.BodyPayload
+	if p.TakesResult {
+		kind.Body = txn.BodyResult
+	}
+
+	return d.Check(&kind)
 }
 
 func newChoice(d *txn.DecisionRequest, p txn.Prepared, decider txn.Decider) txn.Choice {

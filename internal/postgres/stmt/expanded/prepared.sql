@@ -203,6 +203,6 @@ RETURNING expires_at;
 
 -- $1: ids
 PREPARE prepared_selectPrepared AS
-SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, p.prepared_at
+SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, t.body IS NULL, p.prepared_at
 FROM txsvc.prepared AS p JOIN txsvc.transactions AS t ON t.id = p.id
 WHERE p.id = ANY ($1) AND t.state = 'prepared';
