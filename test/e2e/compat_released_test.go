@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -219,32 +219,10 @@ const unoptimized = "-gcflags=./...=-N -l -dwarf=false"
 func buildRelease(t *testing.T, commit string, flags ...string) string {
 	t.Helper()
 	dir := t.TempDir()
-	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
-	if err != nil {
-		t.Fatalf("this test needs the repository and its history: git rev-parse: %v", err)
-	}
-	git := func(args ...string) *exec.Cmd {
-		args = append([]string{"-C", strings.TrimSpace(string(top))}, args...)
-		return await.Command(t, "git", args...)
-	}
-
-	if out, err := git("cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
-		t.Fatalf("this test builds commit %s, which the history of this clone does not have. "+
-			"`git fetch --unshallow` fetches it: %s", commit, out)
-	}
-
-	archive := filepath.Join(dir, "source.tar")
-	if out, err := git("archive", "--output="+archive, commit).CombinedOutput(); err != nil {
-		t.Fatalf("git archive %s: %v\n%s", commit, err, out)
-	}
-
 	source := filepath.Join(dir, "source")
 	program := filepath.Join(dir, "txsvc")
-	if err := os.Mkdir(source, 0o700); err != nil {
+	if err := rig.Unpack(t.Context(), ".", commit, source); err != nil {
 		t.Fatal(err)
-	}
-	if out, err := exec.Command("tar", "-xf", archive, "-C", source).CombinedOutput(); err != nil {
-		t.Fatalf("tar: %v\n%s", err, out)
 	}
 
 	args := append([]string{"build", "-race=false", "-buildvcs=false", "-ldflags=-s", "-o", program}, flags...)

@@ -1,59 +1,40 @@
 package pgtest
 
 import (
-	"context"
-	"net"
 	"os"
-	"os/exec"
-	"strings"
 	"testing"
-	"time"
 
-	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/pgrelay"
 )
 
 func freePort(t *testing.T) string {
 	t.Helper()
 
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	port, err := pgrelay.FreePort(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer listener.Close()
 
-	_, port, _ := net.SplitHostPort(listener.Addr().String())
 	return port
 }
 
 // startRelay starts a program that stands in front of the database, and waits until it
 // listens at the address. The signal stops it when the test ends.
-func startRelay(t *testing.T, program string, stop os.Signal, address string, args ...string) {
+func startRelay(t *testing.T, program string, signal os.Signal, address string, args ...string) {
 	t.Helper()
 
-	path, err := exec.LookPath(program)
+	stop, err := pgrelay.Start(t.Context(), program, signal, address, args...)
 	if err != nil {
-		path = "/usr/sbin/" + program // Debian's path, which ordinary users do not have in PATH
+		t.Fatal(err)
 	}
+	stopAtEnd(t, program, stop)
+}
 
-	command := exec.CommandContext(context.Background(), path, args...) // the cleanup stops it
-	var log strings.Builder
-	command.Stderr = &log
-	if err := command.Start(); err != nil {
-		t.Fatalf("starting %s, which .ci/tools fetches: %v", program, err)
-	}
+func stopAtEnd(t *testing.T, program string, stop pgrelay.Stop) {
 	t.Cleanup(func() {
-		_ = command.Process.Signal(stop)
-		_ = command.Wait()
+		log := stop()
 		if t.Failed() {
-			t.Logf("%s: %s", program, log.String())
+			t.Logf("%s: %s", program, log)
 		}
-	})
-
-	await.True(t, Patience, program, func() bool {
-		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(t.Context(), "tcp", address)
-		if err == nil {
-			_ = conn.Close()
-		}
-		return err == nil
 	})
 }
