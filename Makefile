@@ -8,7 +8,7 @@ FUZZTIME ?= 1m
 STAGES ?= e2e first packages tools faults
 
 .DEFAULT_GOAL := help
-.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test spring-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents bench-company vuln sbom release fuzz tools
+.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test spring-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents bench-company bench-surroundings vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -93,6 +93,10 @@ bench-incidents: ## check in a few minutes that the service catches up after inc
 bench-company: ## compare a small installation with one of 1,000 topics and 8 replicas; BENCH="-company cost" measures less
 	go build -o bin/bench ./test/bench
 	@exec bin/bench -company all -rounds 3 -out bin/company $(BENCH)
+
+bench-surroundings: ## compare the working tree with the last release behind a pooler or a proxy, at a distance and beside backlogs; BENCH="-surroundings pooler" measures less
+	go build -o bin/bench ./test/bench
+	@PATH="$$(.ci/tools --path):$$PATH" exec bin/bench -surroundings all -rounds 3 -duration 1.5s -backlog 20000 -out bin/surroundings $(BENCH)
 
 vuln: ## check dependencies for known vulnerabilities (needs the Internet)
 	go run golang.org/x/vuln/cmd/govulncheck@$(GOVULNCHECK_VERSION) ./...

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -127,24 +126,7 @@ func (c *company) start(ctx context.Context) (err error) {
 		return fmt.Errorf("creating the topics: %w", err)
 	}
 
-	settings := maps.Clone(postgresConfig)
-	settings["shared_preload_libraries"] = "pg_stat_statements"
-	settings["max_connections"] = "800" // enough for the pools of the most replicas
-
-	brokerConfig := maps.Clone(lightBrokerConfig)
-	brokerConfig["mappedFileSizeConsumeQueue"] = "120000" // each queue with a message has such a file
-
-	err = c.startStackWith(ctx, devstack.Options{
-		Brokers:        companyBrokers,
-		PostgresConfig: settings,
-		JavaOptions:    lightJavaOptions,
-		BrokerConfig:   brokerConfig,
-		TimerSlack:     companyTimerSlack,
-	})
-	if err != nil {
-		return err
-	}
-	if _, err := c.db.Exec(ctx, `CREATE EXTENSION pg_stat_statements`); err != nil {
+	if err := c.startCountingStack(ctx, companyBrokers, companyTimerSlack); err != nil {
 		return err
 	}
 

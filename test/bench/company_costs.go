@@ -2,12 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/util/pause"
-	"github.com/txsvc/txsvc/test/bench/usage"
 	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
@@ -18,30 +16,8 @@ const maxReadyMillis = 20
 // how long it is measured then.
 const restTime = 30 * time.Second
 
-// work has counters of an installation and its servers, or their growth per second.
-type work struct {
-	statements, buffers, calls float64
-	routeCalls                 float64 // to name servers
-	cpu                        float64 // of the replicas and PostgreSQL, in ms
-}
-
-const selectWork = `SELECT coalesce(sum(calls), 0), coalesce(sum(shared_blks_hit + shared_blks_read), 0)
-	FROM pg_stat_statements(showtext => false) WHERE dbid = (SELECT oid FROM pg_database WHERE datname = $1)`
-
-func (in *installation) readWork(ctx context.Context) (w work, err error) {
-	c := in.company
-	w.calls = float64(c.network.calls.Load())
-	w.routeCalls = float64(c.network.routeCalls.Load())
-
-	cpu, err := usage.Tree(c.stack.Postgres().PID())
-	for _, p := range in.running() {
-		own, failure := usage.Process(p.PID())
-		cpu += own
-		err = errors.Join(err, failure)
-	}
-	w.cpu = milliseconds(cpu)
-
-	return w, errors.Join(err, c.db.QueryRow(ctx, selectWork, in.name).Scan(&w.statements, &w.buffers))
+func (in *installation) readWork(ctx context.Context) (work, error) {
+	return in.company.readWork(ctx, in.name, &in.company.network, in.running())
 }
 
 // watchWork returns the work per second during the given time.
@@ -56,17 +32,6 @@ func (in *installation) watchWork(ctx context.Context, length time.Duration) (wo
 	after, err := in.readWork(ctx)
 
 	return after.minus(before, time.Since(began).Seconds()), err
-}
-
-// minus returns the difference, divided by a number.
-func (w work) minus(other work, divisor float64) work {
-	return work{
-		statements: (w.statements - other.statements) / divisor,
-		buffers:    (w.buffers - other.buffers) / divisor,
-		calls:      (w.calls - other.calls) / divisor,
-		routeCalls: (w.routeCalls - other.routeCalls) / divisor,
-		cpu:        (w.cpu - other.cpu) / divisor,
-	}
 }
 
 // costs are the measurements of one installation.

@@ -115,7 +115,7 @@ func (in *installation) takeTurn(ctx context.Context, t traffic, during func() e
 
 // readRows waits until the service has sent its messages, and adds the rows of the
 // requests from the given one on to the evidence.
-func (in *installation) readRows(ctx context.Context, first int, e *evidence) error {
+func (in *installation) readRows(ctx context.Context, first int, e *evidence) (err error) {
 	deadline := time.Now().Add(settleTimeout)
 	for {
 		if err := in.pool.QueryRow(ctx, countWaiting).Scan(&e.waiting); err != nil {
@@ -126,17 +126,7 @@ func (in *installation) readRows(ctx context.Context, first int, e *evidence) er
 		}
 	}
 
-	var n int
-	var row noteRow
-	e.rows = make(map[int]noteRow)
-
-	// ForEachRow also returns the error of Query.
-	rows, _ := in.pool.Query(ctx, `SELECT n, shard_key, seq FROM bench.incident_notes WHERE n >= $1`, first)
-	_, err := pgx.ForEachRow(rows, []any{&n, &row.key, &row.seq}, func() error {
-		e.rows[n] = row
-		return nil
-	})
-
+	e.rows, err = readNotes(ctx, in.pool, `n >= $1`, first)
 	return err
 }
 

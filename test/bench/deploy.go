@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// prepareService builds the service unless -txsvc names one, and creates its API key.
-func (b *bench) prepareService(ctx context.Context) (err error) {
+// prepareDirs creates the directory for results, and the temporary one.
+func (b *bench) prepareDirs() (err error) {
 	if b.logDir != "" {
 		if err := os.MkdirAll(b.logDir, 0o750); err != nil {
 			return fmt.Errorf("making the directory for results: %w", err)
@@ -26,6 +26,15 @@ func (b *bench) prepareService(ctx context.Context) (err error) {
 	b.onClose(func() { _ = os.RemoveAll(b.dir) })
 
 	b.kinds = filepath.Join(b.dir, "kinds.yaml")
+	return nil
+}
+
+// prepareService builds the service unless -txsvc names one, and creates its API key.
+func (b *bench) prepareService(ctx context.Context) error {
+	if err := b.prepareDirs(); err != nil {
+		return err
+	}
+
 	b.txsvc = b.Incidents.program
 	if b.txsvc == "" {
 		b.txsvc = filepath.Join(b.dir, "txsvc")
@@ -72,7 +81,7 @@ func (b *bench) deploy(ctx context.Context, database string, config []byte) (str
 
 // startReplica starts a replica of a deployed service, and returns when it is
 // ready. The name is that of its producer group and of its log.
-func (b *bench) startReplica(ctx context.Context, name, databaseURL, nameserver string) (*process, error) {
+func (b *bench) startReplica(ctx context.Context, name, databaseURL, nameserver string, env ...string) (*process, error) {
 	start := func(address string) (command, error) {
 		c, err := b.service("native")(address)
 		c.env = append(c.env,
@@ -81,6 +90,7 @@ func (b *bench) startReplica(ctx context.Context, name, databaseURL, nameserver 
 			"TXSVC_ROCKETMQ_GROUP="+name,
 			"TXSVC_LOG_LEVEL="+b.Incidents.logLevel,
 		)
+		c.env = append(c.env, env...)
 		return c, err
 	}
 

@@ -34,6 +34,7 @@ type noteRow struct {
 // evidence is all that is known about the requests, by their numbers.
 type evidence struct {
 	way      way
+	ordered  map[int]bool // further ordered requests, which the way does not know
 	accepted []int
 	rows     map[int]noteRow
 	queues   [][]int
@@ -72,8 +73,8 @@ const countWaiting = `SELECT (SELECT count(*) FROM txsvc.published)
 
 // readEvidence counts the waiting messages before it reads the topic, so that a
 // message that is sent in between does not look lost.
-func (d *deployment) readEvidence(ctx context.Context, db *pgx.Conn) (evidence, error) {
-	e := evidence{way: d.way, accepted: d.clients.accepted, rows: map[int]noteRow{}}
+func (d *deployment) readEvidence(ctx context.Context, db *pgx.Conn) (e evidence, err error) {
+	e = evidence{way: d.way, accepted: d.clients.accepted}
 	if err := db.QueryRow(ctx, countWaiting).Scan(&e.waiting); err != nil {
 		return e, fmt.Errorf("counting the waiting messages: %w", err)
 	}
@@ -83,20 +84,35 @@ func (d *deployment) readEvidence(ctx context.Context, db *pgx.Conn) (evidence, 
 	}
 	e.queues = d.topic.numbers[:]
 
-	rows, err := db.Query(ctx, `SELECT n, shard_key, seq FROM bench.incident_notes`)
-	if err != nil {
-		return e, fmt.Errorf("reading the notes: %w", err)
-	}
-	defer rows.Close()
-
-	var n int
-	var row noteRow
-	_, err = pgx.ForEachRow(rows, []any{&n, &row.key, &row.seq}, func() error {
-		e.rows[n] = row
-		return nil
-	})
+	e.rows, err = readNotes(ctx, db, `true`)
 	return e, err
 }
+
+// querier is a connection or a pool.
+type querier interface {
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+}
+
+// readNotes returns the notes that meet a condition in SQL, by their numbers.
+func readNotes(ctx context.Context, db querier, condition string, args ...any) (map[int]noteRow, error) {
+	var n int
+	var row noteRow
+	notes := make(map[int]noteRow)
+
+	// ForEachRow also returns the error of Query.
+	rows, _ := db.Query(ctx, `SELECT n, shard_key, seq FROM bench.incident_notes WHERE `+condition, args...)
+	_, err := pgx.ForEachRow(rows, []any{&n, &row.key, &row.seq}, func() error {
+		notes[n] = row
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading the notes: %w", err)
+	}
+
+	return notes, nil
+}
+
+func (e evidence) isOrdered(n int) bool { return e.ordered[n] || e.way.isOrdered(n) }
 
 func (e evidence) defects() (found defects) {
 	type place struct {
@@ -118,7 +134,7 @@ func (e evidence) defects() (found defects) {
 			switch {
 			case visible[n]:
 				found.Doubled++
-			case e.way.isOrdered(n) && hasBefore && (before.queue != queue || before.seq > row.seq):
+			case e.isOrdered(n) && hasBefore && (before.queue != queue || before.seq > row.seq):
 				found.OutOfOrder++
 			default:
 				newest[row.key] = place{queue, row.seq}

@@ -31,7 +31,8 @@ func (o *incidentOptions) addFlags(flags *flag.FlagSet) {
 			allIncidents, snapshotIncidents))
 	flags.StringVar(&o.ways, "ways", "all",
 		fmt.Sprintf("for -incidents: all, mixed, patterns such as 'ordered-*', or some of %v", allWays()))
-	flags.StringVar(&o.program, "txsvc", "", "for -incidents: the program to measure; default: build it from -root")
+	flags.StringVar(&o.program, "txsvc", "",
+		"for -incidents: the program to measure; for -surroundings also a commit; default: build it from -root")
 	flags.StringVar(&o.dir, "out", "bin/incidents",
 		"for -incidents: directory for the service's logs and "+cellsFile+", to which each run appends")
 	flags.StringVar(&o.logLevel, "log-level", "warn", "for -incidents: the service's log level")
@@ -44,7 +45,7 @@ func (o *incidentOptions) addFlags(flags *flag.FlagSet) {
 	flags.DurationVar(&o.drain, "drain", 40*time.Second,
 		"for -incidents: longest wait for the remaining messages after the clients have stopped")
 	flags.Float64Var(&o.rate, "rate", 0, "requests per second; default: for -incidents half of the measured capacity, "+
-		fmt.Sprintf("for -company %d", companyRate))
+		fmt.Sprintf("for -company %d, for -surroundings %d", companyRate, surroundRate))
 	flags.BoolVar(&o.verbose, "v", false, "for -incidents and -report: print each second")
 	flags.StringVar(&o.report, "report", "",
 		"measure nothing, and print the table of these "+cellsFile+" files; -ways, -incidents and -svg apply")

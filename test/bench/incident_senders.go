@@ -53,6 +53,11 @@ func (d *deployment) newHTTPSender(w way) sender {
 
 // post sends a request once, and returns the result of a sender.
 func post(ctx context.Context, transport *http.Transport, url, apiKey string, body []byte) (refusal string) {
+	return postFor(ctx, http.StatusCreated, transport, url, apiKey, body)
+}
+
+// postFor is like post, for a request whose success has this status.
+func postFor(ctx context.Context, status int, transport *http.Transport, url, apiKey string, body []byte) (refusal string) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return err.Error()
@@ -67,7 +72,7 @@ func post(ctx context.Context, transport *http.Transport, url, apiKey string, bo
 	defer response.Body.Close()
 
 	text, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode == http.StatusCreated {
+	if err != nil || response.StatusCode == status {
 		return refusalOf(err)
 	}
 

@@ -65,6 +65,8 @@ type options struct {
 	Incidents incidentOptions `json:"-"`
 	Company   string          `json:"-"`
 	Restarts  int             `json:"-"`
+
+	Surroundings string `json:"-"`
 }
 
 func measure(ctx context.Context, args []string) error {
@@ -72,7 +74,8 @@ func measure(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.StringVar(&o.Only, "only", "", "names of contenders, with commas between; default: all")
 	flags.IntVar(&o.Rounds, "rounds", 5,
-		"rounds of the closed loop, each of all contenders in turn; also of -overload and -company brokers")
+		"rounds of the closed loop, each of all contenders in turn; also of -overload and -company brokers; "+
+			"for -surroundings, the most rounds of a turn that seems too costly")
 	flags.DurationVar(&o.Duration, "duration", 5*time.Second, "of one measurement")
 	flags.DurationVar(&o.Warm, "warm", 2*time.Second, "load before each measurement")
 	flags.DurationVar(&o.Cold, "cold", 5*time.Second,
@@ -89,7 +92,7 @@ func measure(ctx context.Context, args []string) error {
 		"how long after the last answer the topics are read, because copies may come late")
 	flags.BoolVar(&o.NoVerify, "no-verify", false, "do not compare answers, rows and messages at the end")
 	flags.BoolVar(&o.SyncFlush, "sync-flush", false,
-		"the broker confirms a message only when it is on the disk; not with -incidents or -company")
+		"the broker confirms a message only when it is on the disk; not with -incidents, -company or -surroundings")
 	flags.BoolVar(&o.EqualSafety, "equal-safety", false,
 		"java and tuned send to a second broker, which has SYNC_FLUSH; only for HTTP requests, with -network 0")
 	flags.BoolVar(&o.SyncStandby, "sync-standby", false,
@@ -103,7 +106,8 @@ func measure(ctx context.Context, args []string) error {
 	flags.StringVar(&o.Profile, "profile", "",
 		"file for the service's CPU profile of all measurements in a closed loop; it costs some speed")
 	flags.StringVar(&o.Against, "against", "",
-		"another build of txsvc, such as a release, that takes each turn of the closed loop too; implies -no-verify")
+		"another build of txsvc, such as a release, that takes each turn of the closed loop too; implies -no-verify. "+
+			"For -surroundings, the baseline: a program or a commit; default: "+lastRelease)
 	flags.StringVar(&o.Root, "root", ".", "of this repository, for the programs that are built")
 	flags.Float64Var(&o.Overload, "overload", 0,
 		"measure nothing else than what happens at so many times the capacity, for -duration; "+
@@ -115,7 +119,8 @@ func measure(ctx context.Context, args []string) error {
 	flags.DurationVar(&o.PowerCut, "power-cut", 0,
 		"measure only how many messages txsvc, java and debezium lose when the broker loses this much of its log")
 	flags.IntVar(&o.Backlog, "backlog", 500_000,
-		"messages that wait when the service starts, for the contenders publish and debezium")
+		"messages that wait when the service starts, for the contenders publish and debezium; "+
+			"for -surroundings, the size of a backlog")
 	flags.IntVar(&o.Scheduled, "scheduled", 1_000_000,
 		"messages that wait for next week, for the contender schedule; a tenth as many are due at once")
 	flags.StringVar(&o.Company, "company", "",
@@ -123,14 +128,17 @@ func measure(ctx context.Context, args []string) error {
 			"-ways takes some of %v, and -txsvc applies", companyParts, companyWays))
 	flags.IntVar(&o.Restarts, "restarts", 12,
 		"for -company brokers: rounds beside a restarting broker, if these are more than -rounds")
+	flags.StringVar(&o.Surroundings, "surroundings", "",
+		fmt.Sprintf("compare only -txsvc with -against in hard surroundings: all, patterns such as 'backlog-*', or some of %v",
+			allSurroundings(o)))
 	o.Incidents.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 
 	switch {
-	case o.SyncFlush && (o.Incidents.names != "" || o.Company != ""):
-		return errors.New("-sync-flush does not apply to -incidents and -company")
+	case o.SyncFlush && (o.Incidents.names != "" || o.Company != "" || o.Surroundings != ""):
+		return errors.New("-sync-flush does not apply to -incidents, -company and -surroundings")
 	case o.EqualSafety && (o.SyncFlush || o.Delay > 0):
 		return errors.New("-equal-safety needs -network 0, and does not work with -sync-flush")
 	case o.SyncStandby && o.Against != "":
@@ -141,6 +149,8 @@ func measure(ctx context.Context, args []string) error {
 		return measureIncidents(ctx, o)
 	case o.Company != "":
 		return measureCompany(ctx, o)
+	case o.Surroundings != "":
+		return measureSurroundings(ctx, o)
 	case o.Overload > 0:
 		return measureOverload(ctx, o)
 	case o.PowerCut > 0:
