@@ -73,8 +73,9 @@ func newRun(s *Runner, conn *pgxpool.Conn, slot string, a *txn.Attempt, w task.T
 	// replaces an abandoned row has to stop if that row is gone, and a
 	// session-level lock has to be taken before BEGIN.
 	r.apart = w.Apart.Needed() || (w.MayChangeRole && w.Apart != nil)
+	hasLateKeys := r.locksKeysLate() && slices.ContainsFunc(r.further, func(m txn.FurtherMessage) bool { return m.Ordered })
 	taskNeedsSteps := w.Handle != nil || r.apart || w.MayChangeRole
-	serviceNeedsSteps := replaces || r.locksSession() || inspectsResult(a, w)
+	serviceNeedsSteps := replaces || r.locksSession() || hasLateKeys || inspectsResult(a, w)
 	r.inSteps = taskNeedsSteps || serviceNeedsSteps || failpoint.Armed("local")
 
 	r.reset = s.residue.After(r.session, r.ownResidue)

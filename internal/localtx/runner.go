@@ -373,6 +373,12 @@ func (s *Runner) acquire(ctx context.Context, holder string, timeout time.Durati
 		return nil, fmt.Errorf("acquiring a connection: %w", err)
 	}
 
+	if err := s.residue.AwaitFirstScan(ctx, sessions.Of(conn.Conn())); err != nil {
+		conn.Release()
+		s.slots.free(holder)
+		return nil, err
+	}
+
 	return conn, nil
 }
 

@@ -142,6 +142,26 @@ func CollectFixed[T any](
 	return all, nil
 }
 
+// CollectLong is Collect within LongTimeout.
+func CollectLong[T any](
+	ctx context.Context, db *DB, scan pgx.RowToFunc[T], sql string, args ...any,
+) (all []T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, LongTimeout)
+	defer cancel()
+
+	batch := &pgx.Batch{}
+	batch.Queue(AllowLong)
+	batch.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
+		all, err = pgx.CollectRows(rows, scan)
+		return err
+	})
+
+	err = db.pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
+		return sessions.Own(conn.Conn()).SendBatch(ctx, batch).Close()
+	})
+	return all, err
+}
+
 // CollectMap returns the rows of a query by the keys that scan gives them.
 func CollectMap[V any](
 	ctx context.Context, db *DB, scan func(pgx.Row) (string, V, error), sql string, args ...any,

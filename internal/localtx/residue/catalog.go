@@ -53,7 +53,7 @@ func (c *storedCode) read(ctx context.Context, db *postgres.DB, query string, ar
 		language, body string
 	}
 
-	all, err := postgres.Collect(ctx, db, func(row pgx.CollectableRow) (d definition, err error) {
+	all, err := postgres.CollectLong(ctx, db, func(row pgx.CollectableRow) (d definition, err error) {
 		err = row.Scan(&d.catalog, &d.oid, &d.language, &d.body)
 		return d, err
 	}, query, args)

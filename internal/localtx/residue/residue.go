@@ -22,6 +22,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -43,6 +44,9 @@ type Watcher struct {
 	latestScan atomic.Pointer[codeScan]
 	unnoticed  unnoticed
 	searched   string // the version of the last successful search; only look uses it
+
+	// firstScan is closed when a search has succeeded, or was denied. It is nil before Start.
+	firstScan chan struct{}
 }
 
 // New returns a Watcher of the database. Until its first look at the database's
@@ -82,8 +86,33 @@ const codeVersion = `SELECT concat(count(*), ' ', sum(hashtextextended(version::
 // Start searches the code before the first request, if the database is behind a
 // pooler. A direct session needs no such wait, because it can be reset fully.
 func (s *Watcher) Start(ctx context.Context) {
+	s.firstScan = make(chan struct{})
 	if s.db.Pool().IsPooled() {
 		s.look(ctx)
+	}
+}
+
+// AwaitFirstScan delays the transactions of a pooled session if Start could not search
+// the code, for example because the database was down.
+func (s *Watcher) AwaitFirstScan(ctx context.Context, session *sessions.Session) error {
+	if !session.Pooled() || !s.lacksFirstScan() {
+		return nil
+	}
+
+	select {
+	case <-s.firstScan:
+		return nil
+	case <-ctx.Done():
+		return txn.DatabaseUnavailable(ctx.Err(), "the service has yet to read the database's functions")
+	}
+}
+
+func (s *Watcher) lacksFirstScan() bool {
+	select {
+	case <-s.firstScan:
+		return false
+	default:
+		return s.firstScan != nil
 	}
 }
 
@@ -91,6 +120,9 @@ func (s *Watcher) Start(ctx context.Context) {
 func (s *Watcher) Run(ctx context.Context) {
 	pause.Loop(ctx, s.unnoticed.wake, func(ctx context.Context) time.Duration {
 		took := s.look(ctx)
+		if s.lacksFirstScan() && took < s.db.Timing().StatementTimeout {
+			return s.db.Timing().FirstBackoff
+		}
 		return max(scanInterval, s.db.Budget().Charge("stored code", took))
 	})
 
@@ -163,6 +195,10 @@ func (s *Watcher) search(ctx context.Context) error {
 		s.unnoticed.suspect()
 	case !isPooled && scan.exceeds(previous):
 		s.db.Pool().Reset()
+	}
+
+	if (err == nil || scan.isDenied) && s.lacksFirstScan() {
+		close(s.firstScan)
 	}
 
 	return err

@@ -23,6 +23,7 @@ const maxFruitlessPasses = 3
 type Replacement struct {
 	pool      *Pool
 	before    time.Time // by the server's clock: older sessions have to end
+	ended     []int32   // their process ids
 	fruitless int       // the number of passes that have ended no session
 }
 
@@ -60,8 +61,8 @@ const selectOldSessions = `SELECT other.pid, other.pid = own.pid,
 // until it has reached all old ones, or until the pooler has none left.
 func (r *Replacement) Pass(ctx context.Context) (isDone bool, err error) {
 	var kept []*pgx.Conn
-	var ended []int32
-	defer func() { r.endPass(ctx, kept, len(ended) > 0) }()
+	hasEndedAny := false
+	defer func() { r.endPass(ctx, kept, hasEndedAny) }()
 
 	began := time.Now()
 	conn, err := r.borrow(ctx)
@@ -69,15 +70,18 @@ func (r *Replacement) Pass(ctx context.Context) (isDone bool, err error) {
 
 	var left []oldSession
 	for ; err == nil; conn, err = r.borrowWithin(ctx, patience) {
-		left, err = r.oldSessions(ctx, conn, ended)
+		left, err = r.oldSessions(ctx, conn)
 		if err != nil {
 			HangUp(ctx, conn)
 			return false, err
 		}
 
 		if i := slices.IndexFunc(left, func(s oldSession) bool { return s.IsLent }); i >= 0 {
-			endSession(ctx, conn)
-			ended = append(ended, left[i].PID)
+			// A pooler cannot reuse a session whose client has left within a transaction.
+			// pg_terminate_backend would make Pgpool-II fail over.
+			HangUp(ctx, conn)
+			hasEndedAny = true
+			r.ended = append(r.ended, left[i].PID)
 			left = slices.Delete(left, i, i+1)
 		} else {
 			kept = append(kept, conn)
@@ -89,19 +93,19 @@ func (r *Replacement) Pass(ctx context.Context) (isDone bool, err error) {
 		}
 	}
 
-	hasNoneLeft := errors.Is(err, context.DeadlineExceeded) && len(kept)+len(ended) > 0 && ctx.Err() == nil
+	hasNoneLeft := errors.Is(err, context.DeadlineExceeded) && (hasEndedAny || len(kept) > 0) && ctx.Err() == nil
 	if err != nil && !hasNoneLeft {
 		return false, fmt.Errorf("borrowing a session of the connection pooler: %w", err)
 	}
 
-	if len(ended) == 0 && !slices.ContainsFunc(left, func(s oldSession) bool { return s.IsBusy }) {
+	if !hasEndedAny && !slices.ContainsFunc(left, func(s oldSession) bool { return s.IsBusy }) {
 		r.fruitless++
 	}
 	return len(left) == 0 || r.fruitless >= maxFruitlessPasses, nil
 }
 
 // borrow returns a connection whose open transaction keeps a session. The role
-// that the pooler has set may neither see nor end the sessions of the login role.
+// that the pooler has set may not see the sessions of the login role.
 func (r *Replacement) borrow(ctx context.Context) (*pgx.Conn, error) {
 	conn, err := Dial(ctx, r.pool)
 	if err != nil {
@@ -124,21 +128,14 @@ func (r *Replacement) borrowWithin(ctx context.Context, patience time.Duration) 
 }
 
 // oldSessions leaves out the sessions that have ended, which PostgreSQL may still list.
-func (r *Replacement) oldSessions(ctx context.Context, conn *pgx.Conn, ended []int32) ([]oldSession, error) {
+func (r *Replacement) oldSessions(ctx context.Context, conn *pgx.Conn) ([]oldSession, error) {
 	rows, _ := conn.Query(ctx, selectOldSessions, r.before)
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[oldSession])
 	if err != nil {
 		return nil, fmt.Errorf("listing the sessions of the connection pooler: %w", err)
 	}
 
-	return slices.DeleteFunc(all, func(s oldSession) bool { return slices.Contains(ended, s.PID) }), nil
-}
-
-// endSession ends a borrowed session. The statement always gets an error, because it
-// ends its own session. If it is denied, the open transaction has the same effect.
-func endSession(ctx context.Context, conn *pgx.Conn) {
-	_, _ = conn.Exec(ctx, `SELECT pg_terminate_backend(pg_backend_pid())`)
-	HangUp(ctx, conn)
+	return slices.DeleteFunc(all, func(s oldSession) bool { return slices.Contains(r.ended, s.PID) }), nil
 }
 
 // endPass returns the kept sessions to the pooler.

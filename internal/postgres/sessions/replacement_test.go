@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -166,6 +167,33 @@ func TestUnnoticedResidueOfEndedProcess(t *testing.T) {
 			t.Errorf("got %d sessions with a tenant, want 0", got)
 		}
 	})
+}
+
+// A process that could not read the stored code at its start runs no transaction behind
+// a pooler until it has.
+func TestPooledRequestsAwaitTheFirstScan(t *testing.T) {
+	t.Parallel()
+	e, pooler := behindPooler(t, trigger(setTenant))
+	late := e.NewReplicaStore(pgtest.WithoutResidueCheck(), pgtest.WithURL(func(string) string { return pooler }),
+		pgtest.WithProgram("note", pgtest.SQL(t, `INSERT INTO notes VALUES (@id)`)))
+
+	down, cancel := context.WithCancel(t.Context())
+	cancel()
+	late.Residue.Start(down)
+
+	if err := late.Check(t.Context()); err != nil { // it opens a connection
+		t.Fatal(err)
+	}
+	pgtest.WantFailed(t, late.Run(t.Context(), pgtest.Attempt("note", "early", `{}`, time.Second)),
+		txn.CodeDatabaseUnavailable, "the service has yet to read the database's functions")
+
+	if err := late.Residue.Refresh(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	pgtest.WantKind(t, late.Run(t.Context(), pgtest.Attempt("note", "late", `{}`)), txn.OutcomeCommitted)
+	if got := countChanged(t, pooler); got != 0 {
+		t.Errorf("got %d sessions with a tenant, want 0", got)
+	}
 }
 
 // Behind a pooler, a plain kind adds only its timeout to the statements of a direct
