@@ -120,7 +120,11 @@ func tear(t *testing.T, store string, m remoting.Message, from string) {
 		t.Fatalf("no message of %s is at %d", m.Topic, m.CommitLogOffset)
 	}
 	properties := rest[2:][:binary.BigEndian.Uint16(rest)]
-	clear(properties[bytes.Index(properties, []byte(from)):])
+	kept, _, found := bytes.Cut(properties, []byte(from))
+	if !found {
+		t.Fatalf("the message at %d has no property %s", m.CommitLogOffset, from)
+	}
+	clear(properties[len(kept):])
 	if err := os.WriteFile(path, log, 0o600); err != nil {
 		t.Fatal(err)
 	}
