@@ -405,8 +405,8 @@ paths:
                 queue: {broker: broker-a, id: 3}
                 offset: 41
                 groups:
-                  - {group: billing, offset: 42, passed: true, detail: null}
-                  - {group: mail, offset: 17, passed: false, detail: null}
+                  - {group: billing, offset: 42, passed: true, gave_up: false, detail: null}
+                  - {group: mail, offset: 17, passed: false, gave_up: false, detail: null}
                 complete: true
                 detail: null
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -1031,6 +1031,39 @@ paths:
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NoTopic'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/dead-letters:
+    get:
+      operationId: listDeadLetters
+      tags: [operations]
+      summary: Consumer groups that have given messages up
+      description: |
+        Lists the groups that read a topic of the service, and have messages in their dead-letter topic. A dead letter stays there until the
+        broker deletes it by age. The service waits 2 s at most for the brokers. If a broker does not answer, a right is missing, or the
+        service is behind a proxy, `complete` is false and `detail` says why.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The dead letters, as far as the brokers show them.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DeadLetters'
+              example:
+                groups:
+                  - {group: billing, topics: [orders], count: 2, newest_at: '2024-05-17T09:30:00.104000Z'}
+                complete: true
+                detail: null
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
         '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
@@ -2053,7 +2086,8 @@ components:
             status they are stored and visible to consumers. `SEND_OK`: as safely as the broker is configured to.
             `FLUSH_DISK_TIMEOUT`: not flushed to disk in time (`flushDiskType=SYNC_FLUSH`). `FLUSH_SLAVE_TIMEOUT`: no slave
             confirmed in time. `SLAVE_NOT_AVAILABLE`: no slave could take them (`brokerRole=SYNC_MASTER`, both). They may be
-            lost with the broker's host then; sending them again makes a second one.
+            lost with the broker's host then; sending them again makes a second one. In a `TRANSACTION` topic behind a RocketMQ
+            proxy, `SEND_OK` says as much as a transaction's `delivered`.
           enum: [SEND_OK, FLUSH_DISK_TIMEOUT, FLUSH_SLAVE_TIMEOUT, SLAVE_NOT_AVAILABLE, ACCEPTED]
         advice:
           type: [string, 'null']
@@ -2066,7 +2100,8 @@ components:
         shard_key:
           type: string
         queue:
-          $ref: '#/components/schemas/Queue'
+          description: Null in a `NORMAL` topic behind a RocketMQ proxy, which picks the queue itself.
+          oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
         route:
           $ref: '#/components/schemas/Route'
         message_ids:
@@ -2137,6 +2172,8 @@ components:
             The message. `none`: there is nothing to deliver, or it is not known yet whether there is. `pending`: it will
             become visible. `delivered`: the broker has confirmed that it is visible to consumers. Of several `messages`: `delivered` when all are,
             apart from further ones that were scheduled or given up. A scheduled message is `pending`, and a cancelled one `none`.
+            In a `TRANSACTION` topic behind a RocketMQ proxy, `delivered` says less: the broker has stored the half message, and the proxy
+            has taken its commit. If that commit gets lost, the message becomes visible only after the broker's check-back.
           enum: [none, pending, delivered]
         shard_key:
           type: [string, 'null']
@@ -2145,6 +2182,7 @@ components:
         tag:
           type: [string, 'null']
         queue:
+          description: Null until it is chosen, and in a `NORMAL` topic behind a RocketMQ proxy, which picks the queue itself.
           oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
         message_id:
           type: [string, 'null']
@@ -2233,7 +2271,7 @@ components:
         tag:
           type: [string, 'null']
         queue:
-          description: Null until it is chosen, just before a further message is sent.
+          description: Null until it is chosen, just before a further message is sent, and in a `NORMAL` topic behind a RocketMQ proxy.
           oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
         delivery:
           type: string
@@ -3088,7 +3126,8 @@ components:
         topic:
           type: string
         queue:
-          $ref: '#/components/schemas/Queue'
+          description: Null in a `NORMAL` topic behind a RocketMQ proxy, which picks the queue itself.
+          oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
         lane:
           type: [string, 'null']
           description: The named set of queues that it was picked from; null without lanes.
@@ -3255,7 +3294,7 @@ components:
     ConsumerGroup:
       type: object
       additionalProperties: false
-      required: [group, offset, passed, detail]
+      required: [group, offset, passed, gave_up, detail]
       properties:
         group:
           type: string
@@ -3268,9 +3307,46 @@ components:
           description: |
             Whether the group's offset is beyond the message; null if that is not known. Consumers store their offsets some seconds late, and
             broadcasting consumers store none at the broker. A group also passes messages that it filters out or will retry later.
+        gave_up:
+          type: [boolean, 'null']
+          description: |
+            Whether the message is among the group's dead letters, where it stays after a replay. Null if that is not known, because a server
+            does not answer, or the service may not read the group's dead-letter topic.
         detail:
           type: [string, 'null']
           description: Why `passed` is null.
+    DeadLetters:
+      type: object
+      additionalProperties: false
+      required: [groups, complete, detail]
+      properties:
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/GroupDeadLetters'}
+          description: Sorted by name.
+        complete:
+          type: boolean
+        detail:
+          type: [string, 'null']
+          description: Why the answer is not complete.
+    GroupDeadLetters:
+      type: object
+      additionalProperties: false
+      required: [group, topics, count, newest_at]
+      properties:
+        group:
+          type: string
+        topics:
+          type: array
+          items: {type: string}
+          description: The service's topics that the group reads, as far as the key may use them.
+        count:
+          type: integer
+          format: int64
+          description: The group's dead letters from all its topics, including those that were replayed.
+        newest_at:
+          type: string
+          format: date-time
     AcceptedQueues:
       type: object
       description: The accepted list, when a selector of the topic has `refuse`.

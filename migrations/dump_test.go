@@ -11,7 +11,7 @@ import (
 )
 
 // releasedSchemas has the schema of each release, oldest first.
-var releasedSchemas = []int64{20, 61, 101, 110, 116, 125, 135}
+var releasedSchemas = []int64{20, 61, 101, 110, 116, 125, 135, 137}
 
 // lastReleasedSchema is the schema of the newest release.
 var lastReleasedSchema = releasedSchemas[len(releasedSchemas)-1]

@@ -17,15 +17,14 @@ const released = "../../docs/openapi-released.yaml"
 // breakingChanges returns the changes from the first document to the second one that
 // break clients; empty: none. The service refuses unknown fields, so removing a
 // field from a request breaks clients. oasdiff by itself only warns of that, so
-// the file of severity levels turns it into an error. The ignored changes
-// concern only NORMAL topics behind a proxy, which no release could send to.
+// the file of severity levels turns it into an error.
 func breakingChanges(t *testing.T, before, after string) string {
 	t.Helper()
 
 	before = withoutAnyOfAnything(t, before)
 	after = withoutAnyOfAnything(t, after)
 	out, err := exec.CommandContext(t.Context(), "oasdiff", "breaking", "--fail-on", "ERR",
-		"--severity-levels", "testdata/oasdiff-levels.txt", "--err-ignore", "testdata/oasdiff-ignored.txt",
+		"--severity-levels", "testdata/oasdiff-levels.txt",
 		"--format", "singleline", "--flatten-allof", before, after).CombinedOutput()
 	if err == nil {
 		return ""

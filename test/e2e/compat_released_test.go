@@ -39,6 +39,7 @@ var releases = []release{
 	{commit: "f7d63c5", schema: 116, external: true, tracks: true},
 	{commit: "a72306a", schema: 125, external: true, tracks: true},
 	{commit: "3c446493", schema: 135, external: true, tracks: true},
+	{commit: "4891c9f7", schema: 137, external: true, tracks: true},
 }
 
 // The check for breaking changes sees only the paths of the released document,
