@@ -37,6 +37,9 @@ func TestChangedTypeIsNoticed(t *testing.T) {
 	}
 }
 
+// removedFunctions were called only by other functions of the schema.
+var removedFunctions = []string{"settings_in_functions"}
+
 // changedCalls prepares calls of every function of a schema before and after an
 // upgrade, and describes those that have worked and are different now.
 func changedCalls(t *testing.T, schema int64, upgrade func(url string)) (changes []string) {
@@ -52,6 +55,10 @@ func changedCalls(t *testing.T, schema int64, upgrade func(url string)) (changes
 
 	before := make(map[string]string)
 	for _, f := range functionsOf(t, conn) {
+		if slices.Contains(removedFunctions, f.Name) {
+			continue
+		}
+
 		for _, call := range f.calls() {
 			if types, err := inferredTypes(t, conn, call); err == nil {
 				before[call] = types

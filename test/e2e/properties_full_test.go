@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
-	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // filterCase is a subscription, with a predicate for the messages that it should get.
@@ -64,8 +63,7 @@ var filters = []filterCase{
 // messages in each mode.
 func TestFilters(t *testing.T) {
 	t.Parallel()
-	e := servicetest.NewEnv(t)
-	s := e.Start().Ready()
+	e, s := startWithFreeTags(t)
 
 	sent := make(map[string]labels) // by message id
 	for _, tag := range []string{"created", "amended", "Größe ü"} {

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -86,8 +87,7 @@ func oddLabels() []labels {
 // each path of delivery.
 func TestPropertiesSurvive(t *testing.T) {
 	t.Parallel()
-	e := servicetest.NewEnv(t)
-	s := e.Start().Ready()
+	e, s := startWithFreeTags(t)
 
 	want := make(map[string]labels) // by message id
 	for _, l := range oddLabels() {
@@ -113,6 +113,18 @@ func TestPropertiesSurvive(t *testing.T) {
 			t.Errorf("message %s, TX_ID %q (-want +got):\n%s", id, copies[0].Properties.Get("TX_ID"), diff)
 		}
 	}
+}
+
+// startWithFreeTags starts a service whose orders may choose their tag.
+func startWithFreeTags(t *testing.T) (*servicetest.Env, *servicetest.Service) {
+	t.Helper()
+
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(
+		"kinds: {order.create: {path: /v1/orders, topic: %s, tag: created, fixed_tag: false, local: {handler: orders}}}",
+		e.Topic))
+
+	return e, e.Start().Ready()
 }
 
 // sendEveryWay sends a transaction and then a message in each mode, all with

@@ -22,6 +22,21 @@ func (f *fixture) decide(a *txn.Attempt, want txn.Resolution) *txn.Transaction {
 	return t
 }
 
+func TestPayloadIsTheStoredBody(t *testing.T) {
+	onBoth(t, func(f *fixture) {
+		f.commit("kept", func(a *txn.Attempt) {
+			a.Request.Payload = []byte(`{"kept": true}`)
+			a.Message.Body = a.Request.Payload
+		})
+
+		for id, want := range map[string]string{"kept": `{"kept": true}`, "unknown": ""} {
+			body, err := f.store.Payload(f.ctx, id)
+			f.do(err)
+			f.equal(string(body), want)
+		}
+	})
+}
+
 func TestIDGetsOneOutcome(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		_, err := f.store.Find(f.ctx, "acme/1")
