@@ -61,6 +61,21 @@ func TestIntegerCastsRefuseFractions(t *testing.T) {
 			`{"item":2}`,
 		},
 		{`SELECT (jsonb_array_elements(@payload->'items')->'n')::int`, `{"int4":2}`},
+		{`SELECT (p->'n')::bigint FROM (SELECT @payload p) r`, `{"int8":2}`},
+		{`SELECT n::int FROM (SELECT 1, @payload->'n' n FROM documents) r`, `{"n":2}`},
+		{
+			`WITH req(amount) AS (SELECT @payload->'n')
+			INSERT INTO amounts SELECT amount::bigint FROM req RETURNING amount`,
+			`{"amount":2}`,
+		},
+		{
+			`WITH items(item) AS (SELECT jsonb_array_elements(@payload->'items')) SELECT (item->'n')::int FROM items`,
+			`{"int4":2}`,
+		},
+		{`WITH r (k, n) AS NOT MATERIALIZED (SELECT * FROM jsonb_each(@payload->'by')) SELECT n::int FROM r`, `{"n":2}`},
+		{`WITH r (n) AS (SELECT '0'::jsonb UNION SELECT @local_arg) SELECT sum(n::int) FROM r`, `{"sum":2}`},
+		{`SELECT n::int FROM (SELECT least(1, 2), @payload->'n' AS other) AS r (a, n)`, `{"n":2}`},
+		{`SELECT sum(n::int) FROM (VALUES (1, '0'), (2, @payload->'n')) r (a, n)`, `{"sum":2}`},
 	}
 
 	var texts []string
@@ -98,6 +113,12 @@ func TestOtherCastsStayAsTheyAre(t *testing.T) {
 		{`SELECT jsonb_array_length(@payload->'all')::bigint AS n`, "1.5", `{"n":1}`},
 		{`SELECT (@payload->'n' = '1.5')::int AS n`, "1.5", `{"n":1}`},
 		{`SELECT d.value::int FROM documents d, jsonb_array_elements(@payload->'all') AS a`, "1.5", `{"value":1}`},
+		{`WITH r (n) AS (SELECT @payload->'n') SELECT n::int FROM (SELECT n::numeric FROM r) s`, "1.5", `{"n":2}`},
+		{`WITH r (p, n) AS (SELECT @payload, 1.5) SELECT n::int FROM r`, "1.5", `{"n":2}`},
+		{`WITH r (n) AS (SELECT doc->'n', @payload FROM documents) SELECT n::int FROM r`, "1.5", `{"n":2}`},
+		{`SELECT n::int FROM (SELECT @payload->'n' = '1.5', doc->'n' FROM documents) r (a, n)`, "1.5", `{"n":2}`},
+		{`SELECT (d->'n')::int AS n FROM (SELECT *, @payload FROM documents) r (d, v, p)`, "1.5", `{"n":2}`},
+		{`SELECT (doc->'n')::int AS n FROM documents WHERE EXISTS (SELECT @payload) AND (doc ? 'n')`, "1.5", `{"n":2}`},
 		{
 			`INSERT INTO documents VALUES (@payload) ON CONFLICT (((doc->'n')::int))
 			DO UPDATE SET value = true RETURNING (doc->'n')::int AS n`,

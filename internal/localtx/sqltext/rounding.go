@@ -85,9 +85,10 @@ func (s Statement) roundingGuards() (guards []insertion) {
 		}
 
 		// A name can also mean a column of another type, so the guard tests the type.
+		// The planner would evaluate ::text before that test, but it leaves concat.
 		guards = append(guards, insertion{begin, "(CASE WHEN pg_catalog.pg_typeof("}, insertion{end, fmt.Sprintf(
 			`) = 'jsonb'::regtype AND (%[1]s)::text ~ '^[0-9-]+[.]0*[1-9]'`+
-				` THEN (%[1]s)::text::%[2]s ELSE (%[1]s)::%[2]s END)`, s.Text[begin:end], integer)})
+				` THEN pg_catalog.concat(%[1]s)::%[2]s ELSE (%[1]s)::%[2]s END)`, s.Text[begin:end], integer)})
 	}
 
 	return guards
@@ -126,37 +127,6 @@ func newRequestJSON(s Statement, tokens []token) requestJSON {
 	}
 
 	return r
-}
-
-// noteAliases records the names that the statement gives to a value at i.
-func (r requestJSON) noteAliases(i int) {
-	next := r.value(i)
-	if next == noValue {
-		return
-	}
-
-	column, isSet := setFunctions[r.at(i)]
-	if !isSet {
-		if r.at(next) == "as" && slices.Contains(beforeColumn, r.at(i-1)) {
-			r.names[identifier(r.at(next+1))] = true
-		}
-		return
-	}
-
-	if r.at(next) == "with" { // WITH ORDINALITY
-		next += 2
-	}
-	if r.at(next) == "as" {
-		next++
-	}
-
-	r.names["value"] = true
-	if isName(r.at(next)) {
-		if r.at(next+1) == "(" {
-			next += 2 + 2*column
-		}
-		r.names[identifier(r.at(next))] = true
-	}
 }
 
 // integerCast reads a cast of the request's JSON to an integer type that begins
