@@ -14,7 +14,9 @@ type Call struct {
 	Function Name
 	Query    string // the query of a WITH that contains the call
 
-	offset int // in bytes
+	offset  int  // in bytes
+	once    bool // it is the first item of a FROM, so one call gives all rows
+	stopped bool // PostgreSQL makes the call, but maybe not for each row
 }
 
 // Table is a table or view that a statement uses.
@@ -25,11 +27,19 @@ type Table struct {
 
 // query is a whole statement, or a query of a WITH.
 type query struct {
-	name   string
-	runs   bool // PostgreSQL runs it
-	reads  []*query
-	calls  []Call
-	tables []Table
+	name    string
+	runs    bool // PostgreSQL runs it
+	whole   bool // PostgreSQL runs it to its end
+	several bool // it can have several rows
+	reads   []source
+	calls   []Call
+	tables  []Table
+}
+
+// source is a query of a WITH in a list of tables.
+type source struct {
+	*query
+	demand demand
 }
 
 // outline finds the queries of a statement, and what each of them uses. It knows
@@ -49,9 +59,9 @@ func queriesOf(text string, tokens []token) []*query {
 		return nil
 	}
 
-	statement := &query{runs: true}
+	statement := &query{runs: true, whole: true}
 	o := outline{text: text, tokens: tokens, queries: []*query{statement}}
-	o.read(0, statement, nil, clause{})
+	o.read(0, statement, nil, clause{}, asNeeded)
 
 	for _, q := range o.queries {
 		if q.runs {
@@ -64,10 +74,11 @@ func queriesOf(text string, tokens []token) []*query {
 
 // runSources marks the queries that q reads, directly or through others.
 func (q *query) runSources() {
-	for _, source := range q.reads {
-		if !source.runs {
-			source.runs = true
-			source.runSources()
+	for _, s := range q.reads {
+		whole := s.demand == allRows || s.demand == asNeeded && q.whole
+		if !s.runs || whole && !s.whole {
+			s.runs, s.whole = true, whole
+			s.runSources()
 		}
 	}
 }
@@ -80,8 +91,11 @@ type clause struct {
 }
 
 // read adds the tokens from i up to the unmatched closing parenthesis to q.
-// visible has the queries that a name can mean, the innermost one last.
-func (o *outline) read(i int, q *query, visible []*query, c clause) {
+// visible has the queries that a name can mean, the innermost one last. outer is
+// the demand for the rows of these tokens.
+func (o *outline) read(i int, q *query, visible []*query, c clause, outer demand) {
+	d := o.shapeOf(i).demand(outer)
+
 	for i < len(o.tokens) && o.tokens[i].kind != closing {
 		if definitions, end := o.with(i); definitions != nil {
 			visible = o.define(definitions, o.keyword(i+1) == "RECURSIVE", visible)
@@ -91,11 +105,11 @@ func (o *outline) read(i int, q *query, visible []*query, c clause) {
 		}
 
 		if o.tokens[i].kind == opening {
-			var inner clause
+			inner, innerDemand := clause{}, o.demandOfExpression(i)
 			if c.nextRight == "SELECT" { // a subquery, or a join in parentheses
-				inner = clause{inFrom: true, nextRight: "SELECT"}
+				inner, innerDemand = clause{inFrom: true, nextRight: "SELECT"}, d
 			}
-			o.read(i+1, q, visible, inner)
+			o.read(i+1, q, visible, inner, innerDemand)
 			c.nextRight = ""
 			i = o.afterParentheses(i)
 			continue
@@ -111,11 +125,12 @@ func (o *outline) read(i int, q *query, visible []*query, c clause) {
 		switch isCall := o.is(end, "("); {
 		case name == nil:
 		case c.nextRight == "SELECT" && !isCall:
-			q.readFrom(name, visible)
+			q.readFrom(name, visible, d)
 		case c.nextRight != "" && c.nextRight != "SELECT":
 			q.tables = append(q.tables, Table{name, c.nextRight})
 		case isCall && !o.isAlias(i):
-			q.calls = append(q.calls, Call{name, q.name, o.tokens[i].begin})
+			once := c.nextRight == "SELECT" && o.keyword(i-1) == "FROM"
+			q.calls = append(q.calls, Call{Function: name, Query: q.name, offset: o.tokens[i].begin, once: once})
 		}
 		c.nextRight = ""
 		i = max(end, i+1)
@@ -177,10 +192,10 @@ func (o *outline) isAlias(i int) bool {
 }
 
 // readFrom records a name in a list of tables.
-func (q *query) readFrom(name Name, visible []*query) {
+func (q *query) readFrom(name Name, visible []*query, d demand) {
 	for _, other := range slices.Backward(visible) {
 		if len(name) == 1 && name[0] == other.name {
-			q.reads = append(q.reads, other)
+			q.reads = append(q.reads, source{other, d})
 			return
 		}
 	}
@@ -237,7 +252,8 @@ func (o *outline) define(definitions []definition, recursive bool, outer []*quer
 	for _, d := range definitions {
 		// PostgreSQL runs a change of rows even if nothing reads its result.
 		_, main := o.with(d.body)
-		q := &query{name: d.name, runs: o.beginsChange(main)}
+		changes := o.beginsChange(main)
+		q := &query{name: d.name, runs: changes, whole: changes, several: o.shapeOf(main).hasSeveralRows()}
 		o.queries = append(o.queries, q)
 		all = append(all, q)
 	}
@@ -247,7 +263,7 @@ func (o *outline) define(definitions []definition, recursive bool, outer []*quer
 		if recursive {
 			visible = all
 		}
-		o.read(d.body, all[len(outer)+n], visible, clause{})
+		o.read(d.body, all[len(outer)+n], visible, clause{}, asNeeded)
 	}
 
 	return all

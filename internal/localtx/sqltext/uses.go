@@ -27,8 +27,9 @@ func (s Statement) Tables() (tables []Table) {
 }
 
 // SkippedCalls returns the calls that PostgreSQL never makes, because they are
-// in a query of a WITH that changes no rows and that nothing reads. A key word
-// before a parenthesis counts as a call too.
+// in a query of a WITH that changes no rows and that nothing reads. It also
+// returns those that PostgreSQL can skip for some rows, because nothing reads
+// the query to its end. A key word before a parenthesis counts as a call too.
 func (s Statement) SkippedCalls() []Call {
 	tokens, err := tokensOf(s.Text)
 	if err != nil {
@@ -39,8 +40,11 @@ func (s Statement) SkippedCalls() []Call {
 
 func skippedCalls(text string, tokens []token) (calls []Call) {
 	for _, q := range queriesOf(text, tokens) {
-		if !q.runs {
-			calls = append(calls, q.calls...)
+		for _, call := range q.calls {
+			call.stopped = q.runs && !q.whole && q.several && !call.once
+			if !q.runs || call.stopped {
+				calls = append(calls, call)
+			}
 		}
 	}
 	return calls
@@ -61,6 +65,12 @@ func skippedMessage(text string, tokens []token) (offset int, reason string) {
 
 // WhySkipped explains one of SkippedCalls to the statement's author.
 func (c Call) WhySkipped() string {
+	if c.stopped {
+		return fmt.Sprintf("%s could be called for only some rows, because EXISTS, IN, LIMIT or FETCH can stop the "+
+			"WITH query %[2]s early; read all of it, as in (SELECT count(*) FROM %[2]s), or make the call in the "+
+			"RETURNING of a change", strings.Join(c.Function, "."), c.Query)
+	}
+
 	return fmt.Sprintf("%s would never be called, because PostgreSQL skips the WITH query %s, which the statement "+
 		"does not read; make the call in the main query, or in the RETURNING of a change",
 		strings.Join(c.Function, "."), c.Query)

@@ -81,8 +81,10 @@ var calling = []string{
 	`with cancel (n) as (select 1), TOLD table told`,
 }
 
-// Parse refuses a statement if and only if PostgreSQL skips its call.
-func TestSkippedCallsAgreeWithPostgres(t *testing.T) {
+// countingDatabase returns a connection to a database with countingFunctions.
+func countingDatabase(t *testing.T) *pgx.Conn {
+	t.Helper()
+
 	conn, err := pgx.Connect(t.Context(), stacktest.NewDatabase(t))
 	if err != nil {
 		t.Fatal(err)
@@ -92,21 +94,106 @@ func TestSkippedCallsAgreeWithPostgres(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	return conn
+}
+
+// countCalls returns the number of calls that a statement makes.
+func countCalls(t *testing.T, conn *pgx.Conn, sql string) int64 {
+	t.Helper()
+
+	results, err := conn.PgConn().Exec(t.Context(), "BEGIN; "+sql+"\n; TABLE calls; ROLLBACK").ReadAll()
+	if err != nil {
+		t.Fatalf("%s: %v", sql, err)
+	}
+	return results[2].CommandTag.RowsAffected()
+}
+
+// Parse refuses a statement if and only if PostgreSQL skips its call.
+func TestSkippedCallsAgreeWithPostgres(t *testing.T) {
+	conn := countingDatabase(t)
+
 	for want, statements := range map[bool][]string{true: skipping, false: calling} {
 		for _, sql := range statements {
 			sql = withShorthands.Replace(sql)
 
-			script := "BEGIN; " + sql + "\n; TABLE calls; ROLLBACK"
-			results, err := conn.PgConn().Exec(t.Context(), script).ReadAll()
-			if err != nil {
-				t.Fatalf("%s: %v", sql, err)
-			}
-			if skipped := results[2].CommandTag.RowsAffected() == 0; skipped != want {
+			if skipped := countCalls(t, conn, sql) == 0; skipped != want {
 				t.Errorf("%s: got skipped = %t from PostgreSQL, want %t", sql, skipped, want)
 			}
 
-			_, err = Parse(sql)
+			_, err := Parse(sql)
 			if (err != nil) != want || err != nil && !strings.Contains(err.Error(), "would never be called") {
+				t.Errorf("%s: got %v, want refused = %t", sql, err, want)
+			}
+		}
+	}
+}
+
+// In these statements, EACH stands for queries that publish for three new rows.
+const eachRow = `made as (insert into t values (2), (3), (4) returning id),
+	told as (select txsvc.publish() as id from made)`
+
+var stoppingEarly = []string{
+	`with EACH select id from made where exists (select from told)`,
+	`with EACH select count(*) from made where not exists (table told)`,
+	`with EACH select exists (select from told where id is not null)`,
+	`with EACH select from t where id = 1 and id in (select id from told)`,
+	`with EACH select from t where t.id = any (select id from told) and id = 1`,
+	`with EACH select id from told limit 1`,
+	`with EACH table told fetch first 2 rows only`,
+	`with EACH select (select id from told limit 1) from made order by made.id`,
+	`with EACH select (select count(*) from made) from told limit 1`,
+	`with EACH select from (select from told) as s limit 1`,
+	`with EACH select count(*) from (select from told limit 1) as s`,
+	`with EACH, b as (table told) select exists (table b)`,
+	`with EACH, b as (insert into t select 9 from told limit 1) select 1`,
+	`with EACH, unread as (table told) select exists (table told)`,
+	`with a as (select txsvc.schedule() from generate_series(1, 3)) select exists (table a)`,
+	`with a as (select txsvc.cancel(), count(*) from generate_series(1, 3) n group by n) table a limit 1`,
+}
+
+var readingToTheEnd = []string{
+	`with EACH select from told where exists (select from told)`,
+	`with EACH select coalesce(sum(id), 0) from told limit 1`,
+	`with EACH select exists (select jsonb_agg(id) from told)`,
+	`with EACH select from t where id in (select count(*) - 2 from told)`,
+	`with EACH select 1 where 1 in (select id from told)`,
+	`with EACH select id in (select id from told) from t`,
+	`with EACH select id from made where id not in (select id from told)`,
+	`with EACH select not exists (select from told where id is null)`,
+	`with EACH select id from told order by id limit 1`,
+	`with EACH select id from told group by id limit 1`,
+	`with EACH select distinct id from told limit 1`,
+	`with EACH select id from told union select 2 limit 1`,
+	`with EACH select last_value(id) over () from told limit 1`,
+	`with EACH select id from told limit all`,
+	`with EACH select s.limit from (select id as limit from told) as s`,
+	`with EACH select array(select id from told) from made limit 1`,
+	`with EACH select from (select max(id) from told) as s limit 1`,
+	`with EACH select (select id from made limit 1) from told`,
+	`with EACH, b as (select id from made limit 1) select from told, b`,
+	`with EACH, b as (select count(*) from told) select exists (table b)`,
+	`with EACH, b as (insert into told select id from told returning id) table b limit 1`,
+	`with a as (insert into t select generate_series(2, 4) from t returning txsvc.publish()) table a limit 1`,
+	`with a as (select count(txsvc.publish()) from generate_series(1, 3)) select exists (table a)`,
+	`with a as (select publish(), publish(), publish() is distinct from 1) select exists (table a)`,
+	`with a as (select publish(), publish(), publish() from generate_series(1, 3) limit 1) table a limit 1`,
+	`with a as (select * from publish()), b as (select publish(), publish()) select from a, b limit 1`,
+}
+
+// Parse refuses a statement if PostgreSQL makes only some of its three calls.
+func TestStoppedCallsAgreeWithPostgres(t *testing.T) {
+	conn := countingDatabase(t)
+
+	for want, statements := range map[bool][]string{true: stoppingEarly, false: readingToTheEnd} {
+		for _, sql := range statements {
+			sql = strings.Replace(sql, "EACH", eachRow, 1)
+
+			if calls := countCalls(t, conn, sql); (calls < 3) != want {
+				t.Errorf("%s: got %d of 3 calls from PostgreSQL, want stopped = %t", sql, calls, want)
+			}
+
+			_, err := Parse(sql)
+			if (err != nil) != want || err != nil && !strings.Contains(err.Error(), "for only some rows") {
 				t.Errorf("%s: got %v, want refused = %t", sql, err, want)
 			}
 		}
