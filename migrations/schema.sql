@@ -172,7 +172,7 @@ CREATE TABLE txsvc.prepared (
     asked integer NOT NULL DEFAULT 0,
     answer text,
     holds bigint,
-    expiry_rule text NOT NULL DEFAULT 'if_unknown'::text,
+    expiry_rule text,
     CONSTRAINT prepared_pkey PRIMARY KEY (id)
 );
 ALTER TABLE txsvc.prepared SET (
