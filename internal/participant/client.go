@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	maxAnswerSize   = 4 << 10 // size limit of an answer without its payload, in bytes
+	maxAnswerSize   = 4 << 10 // size limit of an answer without its payload and result, in bytes
 	maxCallsPerHost = 8       // limit on concurrent questions to one host
 
 	// After this number of failures in a row, the service does not ask a host
@@ -45,6 +45,8 @@ type Endpoint struct {
 	// in bytes. If it is 0, the payload is ignored, because the message has
 	// been sent already.
 	MaxPayload int
+	// MaxResult is the size of the largest result that an answer may have, in bytes.
+	MaxResult int
 }
 
 // Client asks participants about their transactions. It is safe for concurrent use.
@@ -225,21 +227,32 @@ func (c *Client) sendQuestion(ctx context.Context, e Endpoint, p txn.Prepared) (
 		return unknownAnswer("content_type", "the participant's answer is not application/json"), false
 	}
 
-	maxSize := maxAnswerSize + e.MaxPayload
-	body, err := io.ReadAll(io.LimitReader(response.Body, int64(maxSize)+1))
-	switch {
-	case err != nil:
+	body, err := io.ReadAll(io.LimitReader(response.Body, int64(e.maxSize())+1))
+	if err != nil {
 		return c.unreachable(ctx, p, err), true
-	case len(body) > maxSize:
-		return unknownAnswer("too_large", fmt.Sprintf("the participant's answer is larger than %d bytes",
-			maxSize)), false
 	}
 
-	a = parseAnswer(body)
+	return e.answerFrom(body), false
+}
+
+func (e Endpoint) maxSize() int { return maxAnswerSize + e.MaxPayload + e.MaxResult }
+
+// answerFrom parses an answer, and applies the endpoint's limits.
+func (e Endpoint) answerFrom(body []byte) txn.CheckAnswer {
+	if len(body) > e.maxSize() {
+		return unknownAnswer("too_large", fmt.Sprintf("the participant's answer is larger than %d bytes", e.maxSize()))
+	}
+
+	a := parseAnswer(body)
+	if limit := maxAnswerSize + e.MaxPayload; a.Result != "malformed" && len(body)-len(a.CommitResult) > limit {
+		return unknownAnswer("too_large",
+			fmt.Sprintf("the participant's answer is larger than %d bytes, not counting a commit's result", limit))
+	}
+
 	if e.MaxPayload == 0 {
 		a.Payload = nil
 	}
-	return a, false
+	return a
 }
 
 // newRequest returns a signed question. Its header webhook-id depends only on the
@@ -292,7 +305,7 @@ func (c *Client) unreachable(ctx context.Context, p txn.Prepared, err error) txn
 }
 
 // parseAnswer reads an answer: an object with one of three states, and possibly a
-// payload. It ignores other members.
+// payload and a result. It ignores other members.
 func parseAnswer(body []byte) txn.CheckAnswer {
 	defer budget.WaitToParse(body).Free()
 
@@ -304,7 +317,7 @@ func parseAnswer(body []byte) txn.CheckAnswer {
 	}
 
 	var state string
-	var payload json.RawMessage
+	var payload, result json.RawMessage
 	err := reader.Each(func() error {
 		name, err := reader.Name()
 		if err != nil {
@@ -318,6 +331,9 @@ func parseAnswer(body []byte) txn.CheckAnswer {
 		case "payload":
 			payload, err = reader.Raw()
 			return err
+		case "result":
+			result, err = reader.Raw()
+			return err
 		default:
 			return reader.Skip()
 		}
@@ -329,15 +345,31 @@ func parseAnswer(body []byte) txn.CheckAnswer {
 	switch {
 	case err != nil:
 		return unknownAnswer("malformed", "the participant's answer is not a JSON object")
-	case state == string(txn.StateCommitted) && payload != nil && strictjson.Check(payload) != nil:
-		return unknownAnswer("malformed", "the payload of the participant's answer "+strictjson.Check(payload).Message)
 	case state == string(txn.StateCommitted):
-		return txn.CheckAnswer{State: txn.StateCommitted, Result: state, Payload: payload}
+		return committedAnswer(payload, result)
 	case state == string(txn.StateRolledBack):
 		return txn.CheckAnswer{State: txn.StateRolledBack, Result: state}
 	case state == string(txn.StateUnknown):
 		return unknownAnswer(state, "the participant does not know yet")
 	default:
 		return unknownAnswer("malformed", "the participant's answer has no state that is committed, rolled_back or unknown")
+	}
+}
+
+// committedAnswer returns the answer "committed", unless its payload or its result
+// is malformed. Both may be nil.
+func committedAnswer(payload, result json.RawMessage) txn.CheckAnswer {
+	switch {
+	case payload != nil && strictjson.Check(payload) != nil:
+		return unknownAnswer("malformed", "the payload of the participant's answer "+strictjson.Check(payload).Message)
+	case result != nil && strictjson.Check(result) != nil:
+		return unknownAnswer("malformed", "the result of the participant's answer "+strictjson.Check(result).Message)
+	}
+
+	return txn.CheckAnswer{
+		State:        txn.StateCommitted,
+		Result:       string(txn.StateCommitted),
+		Payload:      payload,
+		CommitResult: txn.PresentJSON(result),
 	}
 }

@@ -92,7 +92,7 @@ func setup(t *testing.T, url string, allow ...string) *Client {
 	}
 
 	endpoints := map[string]Endpoint{
-		"kind": {URL: u, Secrets: s},
+		"kind": {URL: u, Secrets: s, MaxResult: 10_000},
 		"late": {URL: u, Secrets: s, MaxPayload: 10_000},
 	}
 	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))
@@ -186,6 +186,26 @@ func TestLatePayload(t *testing.T) {
 
 	if a, _ := c.Ask(t.Context(), prepared("tx")); a.Result != "too_large" {
 		t.Errorf("got %+v of a kind that takes no payload, want too_large", a)
+	}
+}
+
+// TestLateResult: the result in an answer does not count towards the 4 KiB.
+func TestLateResult(t *testing.T) {
+	large := `"` + strings.Repeat("x", 5000) + `"`
+	for name, tc := range map[string]struct{ sent, label, want string }{
+		"large":        {large, "committed", large},
+		"null":         {`null`, "committed", ""},
+		"too large":    {`[` + strings.Repeat(large+",", 3) + `0]`, "too_large", ""},
+		"a name twice": {`{"n": 1, "n": ` + large + `}`, "malformed", ""},
+	} {
+		c := setup(t, serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = io.WriteString(w, `{"result": `+tc.sent+`, "state": "committed"}`)
+		}), "127.0.0.1")
+
+		if a, _ := c.Ask(t.Context(), prepared("tx")); a.Result != tc.label || string(a.CommitResult) != tc.want {
+			t.Errorf("%s: got %s with %.20q, want %s with %.20q", name, a.Result, a.CommitResult, tc.label, tc.want)
+		}
 	}
 }
 

@@ -64,7 +64,9 @@ func (p Participants) Endpoints(
 
 		kind := file.Kinds[name].Kind
 		kind.Local = txn.LocalExternal
-		endpoints[name] = participant.Endpoint{URL: u, Secrets: secrets, MaxPayload: kind.LateBodyBytes()}
+		endpoints[name] = participant.Endpoint{
+			URL: u, Secrets: secrets, MaxPayload: kind.LateBodyBytes(), MaxResult: kind.ResultBytes(),
+		}
 	}
 
 	return endpoints, missing, file.Errors(problems)

@@ -34,6 +34,8 @@ type CheckAnswer struct {
 	// Payload, with StateCommitted, replaces the request's payload as the
 	// message's body, for kinds that allow it. nil: no replacement.
 	Payload json.RawMessage
+	// CommitResult, with StateCommitted, is the transaction's result. nil: none.
+	CommitResult json.RawMessage
 }
 
 // SaysUnknown reports whether the participant itself has answered "unknown".

@@ -60,7 +60,7 @@ const (
 	// participant may have committed.
 	ExpiresIfUnknown ExpiryRule = "if_unknown"
 	// ExpiresNever is for a transaction that its participant has committed with
-	// a payload that cannot be sent.
+	// an invalid payload or result.
 	ExpiresNever ExpiryRule = "never"
 )
 

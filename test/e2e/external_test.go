@@ -27,6 +27,7 @@ type fakeParticipant struct {
 	decisions map[string]string // decisions by id; for other ids it answers "unknown"
 	asked     map[string]int
 	late      string // the payload in its answers; empty: none
+	result    string // the result in its answers; empty: none
 }
 
 func newParticipant(t *testing.T) *fakeParticipant {
@@ -47,11 +48,14 @@ func newParticipant(t *testing.T) *fakeParticipant {
 		}
 
 		w.Header().Set("Content-Type", "application/json")
-		payload := ""
+		more := ""
 		if p.late != "" {
-			payload = `, "payload": ` + p.late
+			more += `, "payload": ` + p.late
 		}
-		_, _ = fmt.Fprintf(w, `{"state": %q%s}`, state, payload)
+		if p.result != "" {
+			more += `, "result": ` + p.result
+		}
+		_, _ = fmt.Fprintf(w, `{"state": %q%s}`, state, more)
 	}))
 	t.Cleanup(p.Close)
 	return p

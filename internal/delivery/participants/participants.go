@@ -291,17 +291,19 @@ func (p *Participants) expire(ctx context.Context, t txn.Prepared) {
 }
 
 // commit commits a transaction that its participant has committed. If the
-// payload in the answer cannot be sent, the transaction stays prepared until
-// the participant or an operator sends a valid one.
+// payload or the result in the answer is invalid, the transaction stays prepared
+// until the participant or an operator sends a valid one.
 func (p *Participants) commit(ctx context.Context, kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) {
-	invalid := p.decide(ctx, txn.ByCheck, t, txn.DecisionRequest{Decision: txn.DecisionCommit, Payload: answer.Payload})
+	invalid := p.decide(ctx, txn.ByCheck, t, txn.DecisionRequest{
+		Decision: txn.DecisionCommit, Payload: answer.Payload, Result: answer.CommitResult,
+	})
 	if invalid == nil {
 		return
 	}
-	p.log.WarnContext(ctx, "a participant has committed with a payload that cannot be sent",
+	p.log.WarnContext(ctx, "a participant has committed with an invalid payload or result",
 		"id", t.ID, "kind", t.Kind, "error", invalid)
 
-	answer.Why = "the participant has committed with a payload that is not valid: " + invalid.Detail
+	answer.Why = "the participant has committed with an invalid payload or result: " + invalid.Detail
 	p.postpone(ctx, kind, t, answer, true)
 }
 

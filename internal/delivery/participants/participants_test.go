@@ -275,7 +275,7 @@ func TestLatePayload(t *testing.T) {
 		w.invalid = map[string]bool{"good": false, "bad": true}
 
 		log := w.run(time.Hour)
-		const waits = "0s bad waits: the participant has committed with a payload that is not valid: /payload: is wrong"
+		const waits = "0s bad waits: the participant has committed with an invalid payload or result: /payload: is wrong"
 		if !slices.Contains(log, waits) {
 			t.Errorf("got %q, want %q in it", log, waits)
 		}
