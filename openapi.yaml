@@ -2194,7 +2194,8 @@ components:
         result:
           description: |
             The JSON that the local transaction returned; at most the kind's `result_limit` bytes. If a message has the result as its body, it is null
-            for keys without the scope `read:payload`, except in answers to the request or decision that made it.
+            for keys without the scope `read:payload`, except in answers to the request or decision that made it. The same holds if the transaction
+            has further messages, and its kind is no longer configured.
         payload:
           description: |
             The message's body. Only in answers of `GET /v1/transactions/{id}`, and only to keys with the scope `read:payload`; null where it is not

@@ -25,7 +25,10 @@ type Caller interface {
 }
 
 // MaySee reports whether the request's sender may see t and all its messages.
-func (r *Request) MaySee(t *Transaction) bool {
+func (r *Request) MaySee(t *Transaction) bool { return r.MaySeeAs(t, t.Kind) }
+
+// MaySeeAs is MaySee for a transaction whose kind now has the given name.
+func (r *Request) MaySeeAs(t *Transaction, kind string) bool {
 	if t.Tenant != r.Tenant {
 		return false
 	}
@@ -34,9 +37,9 @@ func (r *Request) MaySee(t *Transaction) bool {
 	}
 
 	for i := range t.Further {
-		if !r.Caller.MaySee(t.Tenant, t.Kind, t.Further[i].Topic) {
+		if !r.Caller.MaySee(t.Tenant, kind, t.Further[i].Topic) {
 			return false
 		}
 	}
-	return r.Caller.MaySee(t.Tenant, t.Kind, t.Topic)
+	return r.Caller.MaySee(t.Tenant, kind, t.Topic)
 }

@@ -182,8 +182,8 @@ func TestIdempotentAfterReloadWithKeys(t *testing.T) {
 	newKey := func(name string, flags ...string) string {
 		return servicetest.NewKey(t, file, name, append(flags, "--scope=submit")...)
 	}
-	oldKind := newKey("old", "--tenant=acme", "--kind=renamed", "--kind=removed")
-	newKind := newKey("new", "--tenant=acme", "--kind=new.name")
+	oldKind := newKey("old", "--tenant=acme", "--kind=renamed", "--kind=removed", "--kind=left")
+	newKind := newKey("new", "--tenant=acme", "--kind=new.name", "--kind=right")
 	otherTopic := newKey("topic", "--tenant=acme", "--topic=other")
 	otherTenant := newKey("tenant", "--tenant=globex", "--kind=renamed", "--kind=removed")
 	noTenant := newKey("operator", "--scope=operate")
@@ -192,13 +192,23 @@ func TestIdempotentAfterReloadWithKeys(t *testing.T) {
 	renamed, removed := bodyWithID("renamed", ""), bodyWithID("removed", "")
 	s.assertCode(oldKind, "POST /v1/renamed", renamed, http.StatusCreated, nil)
 	s.assertCode(oldKind, "POST /v1/removed", removed, http.StatusCreated, nil)
+	s.assertCode(oldKind, "POST /v1/renamed", bodyWithID("earlier", ""), http.StatusCreated, nil)
+	s.assertCode(oldKind, "POST /v1/left", bodyWithID("left", ""), http.StatusCreated, nil)
+	e.Exec(`UPDATE txsvc.transactions SET path = NULL WHERE id = 'acme/earlier'`) // as in earlier releases
 	s.reload(kindsAfter)
 
 	s.assertCode(oldKind, "POST /v1/renamed", renamed, http.StatusCreated, nil)
 	s.assertCode(oldKind, "POST /v1/renamed", bodyWithID("new", ""), http.StatusForbidden, "forbidden")
-	s.assertCode(newKind, "POST /v1/renamed", renamed, http.StatusUnprocessableEntity, "idempotency_mismatch")
+	s.assertCode(newKind, "POST /v1/renamed", renamed, http.StatusCreated, nil)
 	s.assertCode(otherTopic, "POST /v1/renamed", renamed, http.StatusForbidden, "forbidden")
 	s.assertCode(otherTenant, "POST /v1/renamed", renamed, http.StatusForbidden, "forbidden")
+
+	// The new name stands only for a kind that is gone and is known to have had the path.
+	for _, body := range []string{strings.Replace(renamed, `"n": 1`, `"n": 2`, 1), removed, bodyWithID("earlier", "")} {
+		s.assertCode(newKind, "POST /v1/renamed", body, http.StatusUnprocessableEntity, "idempotency_mismatch")
+	}
+	left := bodyWithID("left", "")
+	s.assertCode(newKind, "POST /v1/left", left, http.StatusUnprocessableEntity, "idempotency_mismatch")
 
 	s.assertCode(oldKind, "POST /v1/removed", removed, http.StatusCreated, nil)
 	for _, key := range []string{"", newKind, otherTopic, otherTenant} {
@@ -256,6 +266,8 @@ kinds:
 	s.reload(`kinds: {payload: {topic: %s, delivery: outbox, body: result, local: {sql: select 7 as n}}}`)
 	assertResult(key, "GET /v1/transactions/payload", "", true)
 	assertResult(key, "GET /v1/transactions/result", "", false)
+	assertResult(key, "GET /v1/transactions/further", "", false)
+	assertResult(payloadKey, "GET /v1/transactions/further", "", true)
 	assertResult(key, "POST /v1/transactions/result/commit", "", false)
 	s.assertCode(key, "POST /v1/transactions/open/commit", "", http.StatusBadRequest, "invalid_request")
 }

@@ -98,7 +98,15 @@ func (s *Service) findForRefused(ctx context.Context, id string) (*txn.Transacti
 // earlier transaction. A request at a path names no kind, so it means the
 // transaction's kind if that kind had the path then.
 func (s *Service) meantKind(ctx context.Context, r *txn.Request, earlier *txn.Transaction) (string, error) {
-	if r.Path == "" || r.Kind == earlier.Kind || earlier.Kind == txn.PublishKind || !r.MaySee(earlier) {
+	if r.Path == "" || r.Kind == earlier.Kind || earlier.Kind == txn.PublishKind {
+		return r.Kind, nil
+	}
+
+	// After a kind is renamed, a key may have only the new name.
+	_, stillExists := s.kinds[earlier.Kind]
+	seesOldName := r.MaySee(earlier)
+	seesNewName := !stillExists && r.Kind != "" && r.MaySeeAs(earlier, r.Kind)
+	if !seesOldName && !seesNewName {
 		return r.Kind, nil
 	}
 
@@ -108,8 +116,8 @@ func (s *Service) meantKind(ctx context.Context, r *txn.Request, earlier *txn.Tr
 	}
 
 	// Without a stored path, two kinds that both exist count as different endpoints.
-	_, stillExists := s.kinds[earlier.Kind]
-	mayHaveHadPath := origin.PathUnknown && (!stillExists || r.Kind == "")
+	// A guess must not show a transaction to a key that may not see its kind.
+	mayHaveHadPath := origin.PathUnknown && seesOldName && (!stillExists || r.Kind == "")
 	if origin.Path == r.Path || mayHaveHadPath {
 		return earlier.Kind, nil
 	}

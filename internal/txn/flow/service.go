@@ -178,9 +178,10 @@ func (s *Service) Redeliver(ctx context.Context, id, by string) (*txn.Transactio
 }
 
 // markResult sets ResultIsBody if a further message has the result as its body.
-// The row tells that only for the transaction's own message.
+// The row tells that only for the transaction's own message. If the kind is no
+// longer configured, any further message may have the result.
 func (s *Service) markResult(t *txn.Transaction) {
-	if known, ok := s.kinds[t.Kind]; ok && len(t.Further) > 0 && known.kind.SendsResultFurther() {
+	if known, ok := s.kinds[t.Kind]; len(t.Further) > 0 && (!ok || known.kind.SendsResultFurther()) {
 		t.ResultIsBody = true
 	}
 }
