@@ -62,6 +62,34 @@ func TestDumpAfterUpgrade(t *testing.T) {
 	}
 }
 
+// A service whose rights were granted by hand can use all that an upgrade adds for it.
+// A role that only reads gets no right to write.
+func TestUpgradeKeepsHandMadeRights(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.grant()
+	s.upLikeRelease("owner", lastReleasedSchema)
+	s.grantDump("reader")
+	s.grantDump("writer")
+	execSQL(t, s.url, s.expand(`GRANT INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA txsvc TO {writer};
+		GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA txsvc TO {writer}`))
+
+	up(t, s.as("owner"), migrations.Core)
+
+	execSQL(t, s.as("writer"), `DO $$ DECLARE missing text; BEGIN
+			SELECT string_agg(relname || ' ' || needed, ', ') INTO missing
+			FROM pg_class c, unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) AS needed
+			WHERE relnamespace = 'txsvc'::regnamespace AND relkind = 'r' AND NOT has_table_privilege(c.oid, needed);
+			ASSERT missing IS NULL, missing;
+			ASSERT has_function_privilege('txsvc.refuse_missing_result()', 'EXECUTE');
+		END $$;
+		SELECT txsvc.save_settings(false, ARRAY(SELECT txsvc.readable_settings('{timezone}')));
+		INSERT INTO txsvc.topics (name, ordered, selector, line_seed, asleep) VALUES ('t', true, 'hash', 0, true);
+		SELECT txsvc.publish('t', 'k', 'x'), txsvc.cancel(txsvc.schedule('t', 'k', 'x', now() + interval '1 hour'))`)
+	execSQL(t, s.as("reader"),
+		`DO $$ BEGIN ASSERT NOT has_table_privilege('txsvc.receipts', 'INSERT, UPDATE, DELETE'); END $$`)
+}
+
 // A role that could not dump before an upgrade gets no table with secrets.
 func TestDumpRightsStayNarrow(t *testing.T) {
 	t.Parallel()

@@ -242,6 +242,7 @@ CREATE TABLE txsvc.receipts (
     since timestamp with time zone NOT NULL,
     CONSTRAINT receipts_pkey PRIMARY KEY (broker, run, period, log, rank)
 );
+CREATE INDEX receipts_by_log ON txsvc.receipts USING btree (log, rank, broker, run, period);
 
 CREATE TABLE txsvc.retention (
     only_row boolean NOT NULL DEFAULT true,

@@ -13,16 +13,22 @@ CREATE TABLE txsvc.receipts (
     PRIMARY KEY (broker, run, period, log, rank)
 );
 
--- pg_dump fails unless its role can read every table.
+-- The key finds the recent rows of all logs, and this index the old rows of one.
+CREATE INDEX receipts_by_log ON txsvc.receipts (log, rank, broker, run, period);
+
+-- A role that got its rights by hand has no default privileges. The service has to
+-- write the table, and pg_dump fails unless its role can read it.
 -- +goose StatementBegin
 DO $$
 DECLARE
-    reader text;
+    grantee text;
+    rights text;
 BEGIN
-    FOR reader IN SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+    FOR grantee, rights IN SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END,
+                CASE a.privilege_type WHEN 'UPDATE' THEN 'SELECT, INSERT, UPDATE, DELETE' ELSE 'SELECT' END
             FROM pg_class c, aclexplode(c.relacl) AS a
-            WHERE c.oid = 'txsvc.brokers'::regclass AND a.privilege_type = 'SELECT' AND a.grantee <> c.relowner LOOP
-        EXECUTE format('GRANT SELECT ON txsvc.receipts TO %s', reader);
+            WHERE c.oid = 'txsvc.brokers'::regclass AND a.privilege_type IN ('SELECT', 'UPDATE') AND a.grantee <> c.relowner LOOP
+        EXECUTE format('GRANT %s ON txsvc.receipts TO %s', rights, grantee);
     END LOOP;
 END $$;
 -- +goose StatementEnd
