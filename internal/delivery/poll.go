@@ -25,6 +25,8 @@ func (s *Service) poll(ctx context.Context, _ bool) (next worker.State, due time
 		return worker.Quiet, pause.Forever
 	}
 
+	s.watch.FollowPending(found)
+
 	// A backlog can have no due rows for a moment, because all of them are claimed.
 	s.dispatcher.wakeOnly(found, began.Add(-txn.BacklogAge))
 

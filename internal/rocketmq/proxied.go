@@ -36,6 +36,7 @@ type Proxied struct {
 	topics    []string                       // whose routes are refreshed
 	accepted  func(topic string) []txn.Queue // see SetAcceptedQueues
 	routes    map[string]*proxiedRoute       // by topic
+	answered  map[string]bool                // the topics whose route query has had an answer, even "not found"
 	lastErr   error                          // the error of the last request to the proxy; nil: it answered
 	listenErr error                          // why the telemetry stream has ended; nil: it works, or no topic needs it
 
@@ -62,6 +63,7 @@ func NewProxied(remote *proxy.Client, timing txn.Timing, log *slog.Logger) *Prox
 		accepted:    func(string) []txn.Queue { return nil },
 		health:      health.NewBoard(timing),
 		routes:      make(map[string]*proxiedRoute),
+		answered:    make(map[string]bool),
 		topicCounts: make(map[string]int),
 	}
 }

@@ -191,24 +191,25 @@ func (p *Proxied) hasHeard() bool { return time.Since(p.heardAt) < 2*registerInt
 
 // MissedCheckbacks implements repair.Proxy.
 func (p *Proxied) MissedCheckbacks() (until time.Time, isListening bool) {
-	hasHalves := len(p.transactionTopics()) > 0
-
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 
-	switch {
-	case hasHalves && p.hasHeard():
-		return p.heardSince, true
-	case hasHalves:
-		return time.Now(), false
+	// A topic without an answer or a type may turn out to be a TRANSACTION topic.
+	lacksAnswer := slices.ContainsFunc(p.topics, func(topic string) bool { return !p.answered[topic] })
+	var hasHalves, lacksType bool
+	for _, route := range p.routes {
+		hasHalves = hasHalves || route.topicType() == txn.TopicTransaction
+		lacksType = lacksType || route.Accepts(proxy.TypeUnspecified)
 	}
 
-	for _, route := range p.routes {
-		if route.Accepts(proxy.TypeUnspecified) { // it may turn out to be a TRANSACTION topic
-			return time.Time{}, false
-		}
+	switch {
+	case !hasHalves:
+		return time.Time{}, !lacksAnswer && !lacksType
+	case p.hasHeard() && !lacksAnswer:
+		return p.heardSince, true
+	default:
+		return time.Now(), false
 	}
-	return time.Time{}, true
 }
 
 // setListenErr stores why no check-backs arrive, or nil. It logs the first

@@ -40,9 +40,15 @@ func wireStatus(code proxy.Code) []byte { return wirePart(1, wireNumber(1, int(c
 
 func (*typedProxy) Close() error { return nil }
 
+func (s *typedProxy) Redial() (proxy.Conn, error) { return s, nil }
+
 func (s *typedProxy) Call(_ context.Context, method string, _ []byte) ([]byte, error) {
 	method = path.Base(method)
 	if method == "QueryRoute" {
+		if code, ok := s.codes[method]; ok {
+			return wireStatus(code), nil
+		}
+
 		queue := wirePart(2, wireNumber(3, 4), wirePart(4, wirePart(1, []byte("a"))), wireNumber(5, int(s.topicType)))
 		return append(wireStatus(proxy.CodeOK), queue...), nil
 	}
@@ -179,6 +185,16 @@ func TestQueueContradictsType(t *testing.T) {
 		removed, err := p.Removed(t.Context(), "t", tc.queue)
 		if unread := p.Unread("t", tc.queue); err != nil || removed != tc.want || unread != tc.want {
 			t.Errorf("%+v: got removed: %t, unread: %t, %v", tc, removed, unread, err)
+		}
+	}
+}
+
+// TestListeningNeedsRoutes: a topic without an answer may be a TRANSACTION topic.
+func TestListeningNeedsRoutes(t *testing.T) {
+	for code, want := range map[proxy.Code]bool{50001: false, proxy.CodeTooManyRequests: false, proxy.CodeTopicNotFound: true} {
+		remote := &typedProxy{codes: map[string]proxy.Code{"QueryRoute": code}}
+		if _, got := remote.start(t, nil).MissedCheckbacks(); got != want {
+			t.Errorf("after the code %d: got listening: %t, want %t", code, got, want)
 		}
 	}
 }

@@ -87,6 +87,13 @@ func (p *Proxied) fetchRoute(ctx context.Context, topic string) error {
 		p.replaceRoute(topic, newProxiedRoute(route, p.routes[topic], began))
 	case answered && answer.Code < proxy.CodeTooManyRequests: // the topic is missing or forbidden
 		p.replaceRoute(topic, nil)
+	default:
+		return err
+	}
+
+	if !p.answered[topic] {
+		p.answered[topic] = true
+		p.heardSince = time.Now() // the topic's check-backs could not come earlier
 	}
 
 	return err

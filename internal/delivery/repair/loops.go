@@ -119,6 +119,23 @@ func (w *Watch) scheduleSteps(context.Context) {
 	}
 }
 
+// FollowPending takes the groups that have pending rows. Behind a proxy, rows get other
+// queues when their topic has become NORMAL, or is NORMAL no longer. No route may list
+// their broker then, so only this call ends its hold.
+func (w *Watch) FollowPending(groups []txn.Group) {
+	if w == nil || w.proxy == nil {
+		return
+	}
+
+	for _, g := range groups {
+		t := w.proxy.TopicType(g.Topic)
+		contradictsType := t != "" && (t == txn.TopicNormal) == txn.IsRealBroker(g.Broker)
+		if g.Broker != "" && contradictsType && w.holds.HoldsBroker(g.Broker) {
+			w.scheduler.Wake(w, txn.Group{Broker: g.Broker})
+		}
+	}
+}
+
 // RegisterBrokers stores the incarnations of the connected brokers. Call it before
 // Run.
 func (w *Watch) RegisterBrokers(ctx context.Context) { w.forEachBroker(ctx, w.follow) }

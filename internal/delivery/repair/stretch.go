@@ -112,8 +112,12 @@ func (w *Watch) walkStretch(ctx context.Context, known txn.KnownBroker, visit fu
 		until: earlier(known.SeenAt.Add(txn.RepairedSpan), recent.since),
 	}
 
+	// In a NORMAL topic, SeenAt can be the time of a receipt from long after the loss.
+	first := span{known.KnownSince, earlier(known.KnownSince.Add(txn.RepairedSpan), lost.since)}
+
 	isSafe := func(row txn.Sent) bool {
-		return !known.IncarnationChanged && w.proxy.TopicType(row.Topic) != txn.TopicTransaction
+		t := w.proxy.TopicType(row.Topic)
+		return !known.IncarnationChanged && t != "" && t != txn.TopicTransaction
 	}
 	page := func(rows []txn.Sent, _ time.Time) error {
 		for part := range slices.Chunk(slices.DeleteFunc(rows, isSafe), resendBatchSize) {
@@ -124,7 +128,7 @@ func (w *Watch) walkStretch(ctx context.Context, known txn.KnownBroker, visit fu
 		return nil
 	}
 
-	for _, s := range []span{lost, recent} {
+	for _, s := range []span{first, lost, recent} {
 		q := txn.SentQuery{Reconciliation: txn.Reconciliation{Since: s.since, Until: s.until}, Broker: known.Name}
 		if err := c.walk(ctx, q, page); err != nil {
 			return err

@@ -172,6 +172,12 @@ func (w *Watch) Step(ctx context.Context, g txn.Group) (more bool) {
 	}
 
 	if err != nil && ctx.Err() == nil {
+		if !b.released && b.reason == "" && w.proxy != nil {
+			w.warnings.Do(func() {
+				w.log.WarnContext(ctx, "failed to share the broker's receipts, so its messages wait; retrying",
+					"broker", g.Broker, "error", err)
+			})
+		}
 		if !b.released && b.reason != "" {
 			reason := comparingReason
 			if w.proxy != nil {

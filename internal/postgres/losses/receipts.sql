@@ -2,7 +2,7 @@
 --
 --   run          changes with each proven loss, and so makes all earlier offsets void
 --   seen_at      when a replica last listened for check-backs
---   comparing    the deliveries from known_since on are resent; the loss was about seen_at
+--   comparing    the deliveries from known_since on are resent; the loss was about then, or about seen_at
 --   run_changed  that resend is for a proven loss, and not for an absence
 
 -- macro: period_length
@@ -24,12 +24,19 @@ stored AS (
     SET high = greatest(r.high, excluded.high), since = least(r.since, excluded.since)
     RETURNING set_config('synchronous_commit', 'off', true)),
 
--- A quiet log keeps its last rows, because its next receipt may come at any time.
+-- A quiet log keeps its last rows, because its next receipt may come at any time. A log
+-- that grows keeps the newest of its old rows, which dates a loss before a long pause.
+outdated AS MATERIALIZED (
+    SELECT aged.ctid AS place FROM news n, LATERAL (
+        SELECT r.ctid FROM txsvc.receipts r
+        WHERE r.broker = @broker AND r.run = @incarnation AND r.log = n.log AND r.rank = n.rank
+            AND r.period < now() - @kept::interval
+        ORDER BY r.period DESC OFFSET 1) AS aged
+    WHERE @forgets::boolean),
+
 forgotten AS (
     DELETE FROM txsvc.receipts WHERE ctid = ANY (ARRAY(
-        SELECT ctid FROM txsvc.receipts
-        WHERE broker = @broker AND run = @incarnation AND period < now() - @kept::interval
-            AND @forgets::boolean AND (log, rank) IN (SELECT log, rank FROM news)
+        SELECT ctid FROM txsvc.receipts WHERE ctid = ANY (ARRAY(SELECT place FROM outdated))
         FOR UPDATE SKIP LOCKED)))
 
 SELECT broker, run, comparing, greatest(noticed_at, known_since), seen_at, known_since, run_changed,
@@ -37,6 +44,8 @@ SELECT broker, run, comparing, greatest(noticed_at, known_since), seen_at, known
         SELECT log, rank, max(high) AS "offset" FROM txsvc.receipts r
         WHERE r.broker = @broker AND r.run = b.run COLLATE "C" AND r.period >= coalesce(
             CASE WHEN b.run = @incarnation THEN now() - @unread::interval - 2 * {period_length} END, '-infinity')
+            -- With only one bound, the planner expects a third of the table, and scans it all.
+            AND r.period < 'infinity'
         GROUP BY log, rank) AS highs)
 FROM txsvc.brokers b WHERE broker = @broker;
 

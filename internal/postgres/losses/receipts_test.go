@@ -61,22 +61,71 @@ func TestSetback(t *testing.T) {
 	}
 }
 
-// Only a log that grows forgets its old rows.
+// Only a log that grows forgets its old rows, except the newest of them.
 func TestQuietLogKeepsItsOffset(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	e.must(e.Store.RecordPresence(t.Context(), broker, true))
 	known, _ := e.exchange(broker, "")
-	e.Exec(`INSERT INTO txsvc.receipts SELECT $1, $2, now() - interval '1 day', log, 0, 5, now()
-		FROM unnest('{quiet,t}'::text[]) AS log`, broker, known.Incarnation)
+	e.Exec(`INSERT INTO txsvc.receipts SELECT $1, $2, now() - days * interval '1 day', log, 0, 6 - days, now()
+		FROM unnest('{quiet,t}'::text[]) AS log, generate_series(1, 2) AS days`, broker, known.Incarnation)
 
 	e.exchange(broker, known.Incarnation, 9)
 
 	var got string
 	e.must(e.Store.Pool().QueryRow(t.Context(),
-		`SELECT string_agg(log || high, ' ' ORDER BY log) FROM txsvc.receipts`).Scan(&got))
-	if got != "quiet5 t9" {
-		t.Errorf("got %q, want quiet5 t9", got)
+		`SELECT string_agg(log || high, ' ' ORDER BY log, high) FROM txsvc.receipts`).Scan(&got))
+	if got != "quiet4 quiet5 t5 t9" {
+		t.Errorf("got %q, want quiet4 quiet5 t5 t9", got)
+	}
+}
+
+// An exchange reads no old rows of other logs.
+func TestExchangeSkipsQuietLogs(t *testing.T) {
+	t.Parallel()
+	e := setup(t)
+	e.must(e.Store.RecordPresence(t.Context(), broker, true))
+	known, _ := e.exchange(broker, "")
+	e.Exec(`INSERT INTO txsvc.receipts SELECT $1, $2, now() - n % 60 * interval '10 seconds' - interval '1 hour',
+		'quiet ' || n / 60, 0, n, now() FROM generate_series(1, 30000) AS n`, broker, known.Incarnation)
+
+	const blocks = `SELECT sum(pg_stat_get_blocks_fetched(oid))::bigint FROM pg_class
+		WHERE relnamespace = 'txsvc'::regnamespace AND relname LIKE 'receipts%'`
+	const exchanges = 10
+	e.Exec(`ANALYZE txsvc.receipts`)
+	before := e.Statistic(blocks)
+	for offset := range int64(exchanges) {
+		news := txn.Receipts{Incarnation: known.Incarnation, Highs: []txn.HighOffset{{Log: "t", Offset: offset, Since: time.Now()}}}
+		_, _, err := e.Store.ExchangeReceipts(t.Context(), broker, news, time.Now())
+		e.must(err)
+	}
+
+	if got := (e.Statistic(blocks) - before) / exchanges; got > 100 {
+		t.Errorf("got %d blocks for each exchange, want at most 100", got)
+	}
+}
+
+// In a NORMAL topic, the first receipt after a loss and a long pause may only raise the
+// last rank. The resend still begins before the loss.
+func TestSetbackAfterPause(t *testing.T) {
+	t.Parallel()
+	e := setup(t)
+	e.must(e.Store.RecordPresence(t.Context(), broker, true))
+	first, _ := e.exchange(broker, "")
+	lostAt := time.Now().Add(-time.Hour).Truncate(time.Second)
+	e.Exec(`INSERT INTO txsvc.receipts VALUES ($1, $2, $3, 't', 3, 20, $3)`, broker, first.Incarnation, lostAt)
+
+	news := txn.Receipts{
+		Incarnation: first.Incarnation,
+		Highs:       []txn.HighOffset{{Log: "t", Rank: 3, Offset: 23, Since: time.Now()}},
+	}
+	_, _, err := e.Store.ExchangeReceipts(t.Context(), broker, news, time.Now())
+	e.must(err)
+	news.Setback = &txn.Setback{Log: "t", Rank: 3, Offset: 21, Brokers: []string{broker}}
+	e.must(e.Store.RecordSetback(t.Context(), broker, news, time.Second))
+
+	if got, _ := e.exchange(broker, ""); !got.KnownSince.Equal(lostAt.Add(-time.Second)) {
+		t.Errorf("got a resend from %s on, want a second before %s", got.KnownSince, lostAt)
 	}
 }
 

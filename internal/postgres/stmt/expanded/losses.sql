@@ -74,17 +74,23 @@ stored AS (
     ON CONFLICT (broker, run, period, log, rank) DO UPDATE
     SET high = greatest(r.high, excluded.high), since = least(r.since, excluded.since)
     RETURNING set_config('synchronous_commit', 'off', true)),
+outdated AS MATERIALIZED (
+    SELECT aged.ctid AS place FROM news n, LATERAL (
+        SELECT r.ctid FROM txsvc.receipts r
+        WHERE r.broker = $5 AND r.run = $6 AND r.log = n.log AND r.rank = n.rank
+            AND r.period < now() - $7::interval
+        ORDER BY r.period DESC OFFSET 1) AS aged
+    WHERE $8::boolean),
 forgotten AS (
     DELETE FROM txsvc.receipts WHERE ctid = ANY (ARRAY(
-        SELECT ctid FROM txsvc.receipts
-        WHERE broker = $5 AND run = $6 AND period < now() - $7::interval
-            AND $8::boolean AND (log, rank) IN (SELECT log, rank FROM news)
+        SELECT ctid FROM txsvc.receipts WHERE ctid = ANY (ARRAY(SELECT place FROM outdated))
         FOR UPDATE SKIP LOCKED)))
 SELECT broker, run, comparing, greatest(noticed_at, known_since), seen_at, known_since, run_changed,
     (SELECT jsonb_agg(highs) FROM (
         SELECT log, rank, max(high) AS "offset" FROM txsvc.receipts r
         WHERE r.broker = $5 AND r.run = b.run COLLATE "C" AND r.period >= coalesce(
             CASE WHEN b.run = $6 THEN now() - $9::interval - 2 * interval '10 seconds' END, '-infinity')
+            AND r.period < 'infinity'
         GROUP BY log, rank) AS highs)
 FROM txsvc.brokers b WHERE broker = $5;
 
