@@ -90,7 +90,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         helm.sh/chart: txsvc-0.1.0
       annotations:
-        checksum/kinds: 5cacbc0837b816f89b9f24670bda06e45a2fe47d4ab7e1f57b0f454a94c624a4
+        checksum/kinds: 4c88bd6b93d2a82981810e6f818c4470346eb65ac9fb1d0077caacf64d44c3b7
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # its variables begin with the name of the release, and could be taken for settings
