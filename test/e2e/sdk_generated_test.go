@@ -63,7 +63,7 @@ kinds:
 	}
 
 	s, key := serveKey(e)
-	_, document := s.Page("/openapi.yaml")
+	_, document := s.PageWithKey("/openapi.yaml", key)
 
 	for language, commands := range generators { // one after the other, because each uses the whole machine
 		t.Run(language, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package servicetest
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -101,8 +102,22 @@ func (s *Service) Get(id string) (Answer, error) {
 // Page sends a GET to the service.
 func (s *Service) Page(path string) (status int, text string) {
 	s.T.Helper()
+	return s.PageWithKey(path, "")
+}
 
-	response, err := http.Get(s.URL + path)
+// PageWithKey is Page with an API key, unless the key is empty.
+func (s *Service) PageWithKey(path, key string) (status int, text string) {
+	s.T.Helper()
+
+	request, err := http.NewRequestWithContext(context.WithoutCancel(s.T.Context()), http.MethodGet, s.URL+path, nil)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	if key != "" {
+		request.Header.Set("Authorization", "Bearer "+key)
+	}
+
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		s.T.Fatal(err)
 	}
