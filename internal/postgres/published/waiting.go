@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
@@ -73,7 +74,8 @@ func (w *unrouted) record(topic string, o batchOutcome, began time.Time) {
 
 	part := w.byTopic[topic]
 	if isRetry := o.after == part.retried; isRetry {
-		throttle := w.budget.Charge("unrouted messages", time.Since(began), topic)
+		// One run in a stalled database can earn a throttle of many minutes.
+		throttle := min(w.budget.Charge("unrouted messages", time.Since(began), topic), postgres.LongTimeout)
 		part.retried = o.end
 
 		if o.end == 0 || o.end >= part.last {

@@ -14,6 +14,11 @@ const (
 	orderedInterval = 150 * time.Millisecond
 )
 
+// longestPass limits the throttles of one pass, because the messages that it has
+// missed wait for its end. One search in a stalled database can earn a throttle of many
+// minutes, and each message of a busy key adds to it.
+const longestPass = 10 * time.Second
+
 // position is the location of a message in the index transactions_scheduled. The
 // zero value is before all messages.
 type position struct {
@@ -30,6 +35,7 @@ type position struct {
 type pass struct {
 	front    position // where the pass began
 	position position
+	beganAt  time.Time
 	endsAt   time.Time
 	floorAt  time.Time // from then on, the next pass begins at the floor
 	isShort  bool      // it began behind the floor
@@ -48,6 +54,7 @@ func newPass(now, floor time.Time) *pass {
 	return &pass{
 		front:    front,
 		position: front,
+		beganAt:  now,
 		endsAt:   now,
 		floorAt:  now.Add(floorInterval),
 		busyKeys: make(map[int64]bool),
@@ -75,7 +82,9 @@ func (p *pass) hasEnded(now time.Time) bool {
 }
 
 // extend delays the next pass by the throttle of work that it would repeat.
-func (p *pass) extend(throttle time.Duration) { p.endsAt = p.endsAt.Add(throttle) }
+func (p *pass) extend(throttle time.Duration) {
+	p.endsAt = p.beganAt.Add(min(p.endsAt.Sub(p.beganAt)+throttle, longestPass))
+}
 
 // advance moves the position behind a batch.
 func (p *pass) advance(b *batch) {
