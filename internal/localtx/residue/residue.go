@@ -50,8 +50,8 @@ type Watcher struct {
 }
 
 // New returns a Watcher of the database. Until its first look at the database's
-// code, it assumes that every local transaction can leave something in its
-// session.
+// code, it assumes that every local transaction can leave something in a
+// direct session. Behind a pooler, transactions wait for that look; see Start.
 func New(db *postgres.DB, log *slog.Logger) *Watcher {
 	s := &Watcher{db: db, log: log, unnoticed: unnoticed{pool: db.Pool(), wake: make(chan struct{}, 1)}}
 	s.latestScan.Store(&codeScan{hasFailed: true})

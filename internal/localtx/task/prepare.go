@@ -118,9 +118,9 @@ func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, erro
 }
 
 // isFromFunction reports whether an error comes from inside a user's function.
-// That proves nothing about a kind, whatever the SQLSTATE is, because the function
-// may depend on an earlier statement or on a real argument. PostgreSQL gives each
-// such error a context. An invalid literal of JSON or XML can have one too.
+// Such an error proves nothing about a kind, whatever the SQLSTATE is, because the
+// function may depend on an earlier statement or on a real argument. PostgreSQL gives
+// each such error a context. An invalid literal of JSON or XML can have one too.
 func isFromFunction(e *pgconn.PgError) bool {
 	return e.Where != "" && !strings.HasPrefix(e.File, "json") && e.File != "xml.c"
 }
