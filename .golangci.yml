@@ -85,9 +85,9 @@ linters:
           files: ["**/internal/**", "**/migrations/*.go", "**/producer/*.go", "!**/internal/{cli,server}/**", "!$test"]
           deny:
             - pkg: github.com/txsvc/txsvc/internal/cli
-            - pkg: github.com/txsvc/txsvc/internal/devstack
+            - pkg: github.com/txsvc/txsvc/internal/demo
             - pkg: github.com/txsvc/txsvc/internal/server
-            - pkg: github.com/txsvc/txsvc/internal/verify
+            - pkg: github.com/txsvc/txsvc/internal/tools
             - pkg: github.com/txsvc/txsvc/test
             - pkg: testing
         # The commands and the wiring do not import the tests either.
@@ -97,6 +97,12 @@ linters:
           deny:
             - pkg: github.com/txsvc/txsvc/test
             - pkg: testing
+        # The demo uses only what a user's handler can use.
+        demo:
+          list-mode: lax
+          files: ["**/internal/demo/**", "!$test"]
+          deny:
+            - pkg: github.com/txsvc/txsvc/internal
         # Helpers import only helpers.
         util:
           list-mode: lax
@@ -107,7 +113,7 @@ linters:
         # The checker shares no logic with the service, so that it repeats none of its mistakes.
         verify:
           list-mode: lax
-          files: ["**/internal/verify/*.go", "!$test"]
+          files: ["**/internal/tools/verify/*.go", "!$test"]
           allow: [github.com/txsvc/txsvc/internal/util, github.com/txsvc/txsvc/internal/rocketmq/remoting]
           deny:
             - pkg: github.com/txsvc/txsvc
@@ -147,9 +153,9 @@ linters:
         text: unused-parameter
       - path: test/harness/withstack/
         linters: [noctx] # it ends its child by forwarding signals
-      - path: (^|/)(test|deploy/image|internal/devstack)/
+      - path: (^|/)(test|deploy/image|internal/tools/devstack)/
         text: G204 # tools start the stack, and programs that they measure or break
-      - path: (internal/devstack|test/harness/(rig|stacktest|withstack))/
+      - path: (internal/tools/devstack|test/harness/(rig|stacktest|withstack))/
         text: "G(122|301|302|304|306|702|703)" # it chooses the names and modes of its own files
       - path: ((examples/publish/shop|examples/consumers/go|test/.*|deploy/image)/main|internal/cli/cli|test/harness/stacktest/.*)\.go
         linters: [forbidigo]

@@ -4,7 +4,7 @@ package main
 
 import (
 	"github.com/txsvc/txsvc"
-	"github.com/txsvc/txsvc/internal/localtx/orders"
+	"github.com/txsvc/txsvc/internal/demo/orders"
 )
 
 func main() { txsvc.Main(txsvc.WithHandler("orders", orders.Handler{})) }

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/server"
+	"github.com/txsvc/txsvc/internal/tools/verify"
 	"github.com/txsvc/txsvc/internal/util/pause"
-	"github.com/txsvc/txsvc/internal/verify"
 )
 
 type verifyCommand struct {

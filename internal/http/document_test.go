@@ -41,7 +41,7 @@ func TestOpenAPIHasTheKinds(t *testing.T) {
 		}
 		return s
 	}
-	orderSchema, err := payload.Compile(os.DirFS("../localtx/orders"), "order.json")
+	orderSchema, err := payload.Compile(os.DirFS("../demo/orders"), "order.json")
 	if err != nil {
 		t.Fatal(err)
 	}

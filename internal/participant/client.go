@@ -144,7 +144,7 @@ func (c *Client) Close() {
 // one answer.
 var errHostFailed = errors.New("the host failed")
 
-// Ask asks a participant about a transaction; see participants.Asker.
+// Ask asks a participant about a transaction; see inquirer.Asker.
 func (c *Client) Ask(ctx context.Context, p txn.Prepared) (txn.CheckAnswer, bool) {
 	e, ok := c.endpoints[p.Kind]
 	if !ok {

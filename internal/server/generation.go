@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/txsvc/txsvc/internal/delivery"
-	"github.com/txsvc/txsvc/internal/delivery/participants"
+	"github.com/txsvc/txsvc/internal/delivery/inquirer"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/http/operator"
 	"github.com/txsvc/txsvc/internal/messages"
@@ -52,7 +52,7 @@ type generation struct {
 	service           *flow.Service
 	deliveries        *delivery.Service
 	participantClient *participant.Client
-	participants      *participants.Participants
+	inquirer          *inquirer.Inquirer
 	sender            *messages.Service
 	sequences         *upkeep.Sequences
 	ready             readiness
@@ -160,7 +160,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 	g.service = service
 
 	g.participantClient = participant.New(plan.endpoints, p.allowList, g.registry, log)
-	g.participants = participants.New(store, service, g.participantClient, kinds, timing, ports.Budget,
+	g.inquirer = inquirer.New(store, service, g.participantClient, kinds, timing, ports.Budget,
 		g.registry, log)
 	g.sender = newMessages(p.Settings, plan.topics, router, mq, metrics, g.registry, log)
 	g.sequences = upkeep.NewSequences(store.DB, log)
@@ -282,7 +282,7 @@ func (g *generation) startLoops(ctx context.Context) {
 	}
 
 	run(background, g.ready.sql.run)
-	run(background, g.participants.Run)
+	run(background, g.inquirer.Run)
 	run(background, g.readyMetrics.run)
 	run(background, g.store.Marks.Write)
 	run(background, g.store.Clock.Run)

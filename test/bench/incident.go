@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // The light broker starts fast, and leaves the cores to the service afterwards:

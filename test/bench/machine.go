@@ -9,7 +9,7 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/rig"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/verify"
+	"github.com/txsvc/txsvc/internal/tools/verify"
 )
 
 // TestOfPlain: the ratios to the plain handler are computed within each round,

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/bench/load"
 )

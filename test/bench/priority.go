@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 

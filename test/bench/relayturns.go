@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // coldBacklogs is the number of backlogs that do not count, because the JVMs

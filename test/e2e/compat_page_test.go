@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 var compatFile = flag.String("compat-page", "", "the page whose table gets the results of TestCompatibility")

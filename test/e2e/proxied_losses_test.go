@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/servicetest"

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/ca"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )

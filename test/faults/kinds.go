@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/txsvc/txsvc/internal/verify"
+	"github.com/txsvc/txsvc/internal/tools/verify"
 )
 
 // kind is one kind of the load.

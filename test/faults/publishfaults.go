@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/verify"
+	"github.com/txsvc/txsvc/internal/tools/verify"
 )
 
 var publishFaults = []fault{

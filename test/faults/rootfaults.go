@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/rig"
 )

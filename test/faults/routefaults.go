@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/txsvc/txsvc/internal/verify"
+	"github.com/txsvc/txsvc/internal/tools/verify"
 )
 
 // trial is the load of one round, with its check: requests to the replicas,

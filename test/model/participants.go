@@ -179,7 +179,7 @@ type asker struct {
 
 func (m *model) asker(life *world.Life) asker { return asker{m, life} }
 
-// Ask implements participants.Asker. The question and the answer can get lost.
+// Ask implements inquirer.Asker. The question and the answer can get lost.
 func (a asker) Ask(ctx context.Context, p txn.Prepared) (txn.CheckAnswer, bool) {
 	roll := a.m.w.Roll(a.life.Name, "asks", p.ID)
 	silence := txn.CheckAnswer{State: txn.StateUnknown, Why: "no answer"}

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/delivery"
-	"github.com/txsvc/txsvc/internal/delivery/participants"
+	"github.com/txsvc/txsvc/internal/delivery/inquirer"
 	"github.com/txsvc/txsvc/internal/delivery/publisher"
 	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
@@ -29,7 +29,7 @@ import (
 type Store interface {
 	txn.Store
 	delivery.Store
-	participants.Rows
+	inquirer.Rows
 	publisher.Store
 	repair.Store
 }
@@ -113,7 +113,7 @@ func (m *model) start() *process {
 
 	config := flow.Config{MaxInFlight: 1024, Timing: m.timing, Health: board}
 	p.service = flow.NewService(config, m.kinds, routing, used.broker, used.store, p.deliveries, metrics(), log)
-	asking := participants.New(used.store, p.service, m.asker(life), m.kinds, m.timing, ports.Budget,
+	asking := inquirer.New(used.store, p.service, m.asker(life), m.kinds, m.timing, ports.Budget,
 		nopRegisterer{}, log)
 	client.Checkback = func(message txn.Message, h txn.Half) {
 		p.deliveries.Checkback(context.Background(), message, h)

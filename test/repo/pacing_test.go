@@ -11,7 +11,7 @@ import (
 var (
 	startsLoop = regexp.MustCompile(`pause\.(Loop|Every|Later|Staggered)\(|for pause\.Until\(`)
 	// Commands such as txsvc verify and txsvc reconcile are no part of the service.
-	isCommand = regexp.MustCompile(`^internal/(cli/|verify/|server/reconcile\.go)`)
+	isCommand = regexp.MustCompile(`^internal/(cli/|tools/verify/|server/reconcile\.go)`)
 )
 
 // TestPacingListsEachLoop: the page on pacing links to each file of the service that

@@ -46,6 +46,6 @@ func TestShortStartsNoServer(t *testing.T) {
 	}
 
 	if starters == 0 {
-		t.Error("found no test that starts a server itself, want those of internal/devstack")
+		t.Error("found no test that starts a server itself, want those of internal/tools/devstack")
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // ClaimPrepared claims up to limit prepared transactions of the kind that are
-// due; see participants.Rows.
+// due; see inquirer.Rows.
 func (s *Decisions) ClaimPrepared(ctx context.Context, kind string, limit int) ([]txn.Prepared, error) {
 	return s.claim(ctx, claimKnown, stmt.Args{
 		"kind": kind, "floor": s.db.PreparedFloor(kind), "limit": limit, "lease": s.db.Timing().AskLease,
@@ -20,7 +20,7 @@ func (s *Decisions) ClaimPrepared(ctx context.Context, kind string, limit int) (
 }
 
 // ClaimOthers claims prepared transactions whose kind is not in kinds, and that
-// can be rolled back without an answer; see participants.Rows.
+// can be rolled back without an answer; see inquirer.Rows.
 func (s *Decisions) ClaimOthers(ctx context.Context, kinds []string, limit int) ([]txn.Prepared, error) {
 	return s.claim(ctx, claimOthers, stmt.Args{
 		"kinds": kinds, "grace": s.db.Timing().UnknownKindGrace, "limit": limit, "lease": s.db.Timing().AskLease,
@@ -37,7 +37,7 @@ func (s *Decisions) claim(ctx context.Context, query string, args stmt.Args) ([]
 }
 
 // PostponePrepared stores the participant's answer, and makes the transaction
-// due again; see participants.Rows.
+// due again; see inquirer.Rows.
 func (s *Decisions) PostponePrepared(
 	ctx context.Context, id string, pause time.Duration, answer txn.CheckAnswer, asked bool,
 ) error {
@@ -59,7 +59,7 @@ func (s *Decisions) AskSoon(ctx context.Context, id string) error {
 }
 
 // CountPrepared counts the prepared transactions of each kind that has any; see
-// participants.Rows.
+// inquirer.Rows.
 func (s *Decisions) CountPrepared(ctx context.Context, soon time.Duration) ([]txn.PreparedCount, error) {
 	counts, err := postgres.Collect(ctx, s.db, pgx.RowToStructByPos[txn.PreparedCount], countPrepared,
 		stmt.Args{"soon": soon, "patience": txn.OverdueAfter})

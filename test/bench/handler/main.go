@@ -21,7 +21,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc"
-	"github.com/txsvc/txsvc/internal/localtx/orders"
+	"github.com/txsvc/txsvc/internal/demo/orders"
 )
 
 // connections is the size of a handler's pool. It is also the service's default.

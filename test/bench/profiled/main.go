@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"github.com/txsvc/txsvc"
-	"github.com/txsvc/txsvc/internal/localtx/orders"
+	"github.com/txsvc/txsvc/internal/demo/orders"
 )
 
 func main() {

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // RestartTimeout is how long a server may take to start, stop or elect a leader.

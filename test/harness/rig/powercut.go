@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // A record of the commit log begins with its size and a magic number. A filler

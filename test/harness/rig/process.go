@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // Build builds a Go program of the module in dir, or of the current module if dir

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"sync"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // Proxy is a RocketMQ 5 proxy in front of the brokers.

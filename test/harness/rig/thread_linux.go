@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // maxThreadName is the length to which Linux shortens the names of threads.

@@ -5,7 +5,7 @@ package rig
 import (
 	"errors"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // PauseThread always fails, because it works only on Linux.

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
-	"github.com/txsvc/txsvc/internal/verify"
+	"github.com/txsvc/txsvc/internal/tools/verify"
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // shared has the servers that all tests of this binary use. Each starts when

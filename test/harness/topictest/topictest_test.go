@@ -6,8 +6,8 @@ import (
 	"context"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )

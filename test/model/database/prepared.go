@@ -282,13 +282,13 @@ func (s *Store) claimPrepared(
 	})
 }
 
-// ClaimPrepared claims prepared rows of a kind; see participants.Rows.
+// ClaimPrepared claims prepared rows of a kind; see inquirer.Rows.
 func (s *Store) ClaimPrepared(ctx context.Context, kind string, limit int) ([]txn.Prepared, error) {
 	return s.claimPrepared(ctx, kind, limit, func(r *Row) bool { return r.Kind == kind })
 }
 
 // ClaimOthers claims expired prepared rows of kinds that are not in the list;
-// see participants.Rows.
+// see inquirer.Rows.
 func (s *Store) ClaimOthers(ctx context.Context, kinds []string, limit int) ([]txn.Prepared, error) {
 	return s.claimPrepared(ctx, "others", limit, func(r *Row) bool {
 		return !slices.Contains(kinds, r.Kind) && r.ExpiryRule == txn.ExpiresAlways &&
@@ -296,7 +296,7 @@ func (s *Store) ClaimOthers(ctx context.Context, kinds []string, limit int) ([]t
 	})
 }
 
-// PostponePrepared makes a prepared row due again; see participants.Rows.
+// PostponePrepared makes a prepared row due again; see inquirer.Rows.
 func (s *Store) PostponePrepared(
 	ctx context.Context, id string, pause time.Duration, answer txn.CheckAnswer, asked bool,
 ) error {
@@ -320,7 +320,7 @@ func (s *Store) PostponePrepared(
 	return err
 }
 
-// CountPrepared implements participants.Rows.
+// CountPrepared implements inquirer.Rows.
 func (s *Store) CountPrepared(ctx context.Context, soon time.Duration) ([]txn.PreparedCount, error) {
 	return statement(ctx, s, "count prepared", "", func() (list []txn.PreparedCount) {
 		byKind := make(map[string]txn.PreparedCount)

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // TestListenersAndFilesArePrivate: other machines cannot reach the ports of the

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -48,7 +48,7 @@ func TestLibrariesOfAllPlatforms(t *testing.T) {
 
 func releasedPlatforms(t *testing.T) []string {
 	t.Helper()
-	script, err := os.ReadFile("../../.ci/release")
+	script, err := os.ReadFile("../../../.ci/release")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ package devstack_test
 import (
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // Older brokers also start with a current Java, and accept messages.

@@ -1,4 +1,4 @@
-package participants
+package inquirer
 
 import (
 	"context"
@@ -86,13 +86,13 @@ func (g *gauges) set(counts []txn.PreparedCount, err error) {
 
 // measure counts the prepared transactions, and returns the pause before the
 // next count. It pauses the searches of the kinds that have no rows.
-func (p *Participants) measure(ctx context.Context) time.Duration {
+func (i *Inquirer) measure(ctx context.Context) time.Duration {
 	began := time.Now()
-	counts, err := p.rows.CountPrepared(ctx, expiringSoon)
-	p.gauges.set(counts, err)
+	counts, err := i.rows.CountPrepared(ctx, expiringSoon)
+	i.gauges.set(counts, err)
 
 	isEmpty := err == nil && len(counts) == 0
-	p.others.setPaused(isEmpty)
+	i.others.setPaused(isEmpty)
 
 	hasRows := make(map[string]bool, len(counts))
 	for _, c := range counts {
@@ -100,11 +100,11 @@ func (p *Participants) measure(ctx context.Context) time.Duration {
 	}
 
 	// The count of a large table is too costly to be repeated in time.
-	throttle := p.budget.Charge("count prepared", time.Since(began))
+	throttle := i.budget.Charge("count prepared", time.Since(began))
 	replacesSearches := isEmpty || err == nil && throttle <= emptyInterval
 
 	next := max(gaugesInterval, throttle)
-	for kind, s := range p.searches {
+	for kind, s := range i.searches {
 		isIdle := replacesSearches && !hasRows[kind]
 		s.setPaused(isIdle)
 		if isIdle {

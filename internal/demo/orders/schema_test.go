@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc"
-	"github.com/txsvc/txsvc/internal/localtx/orders"
+	"github.com/txsvc/txsvc/internal/demo/orders"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/payload"
 )

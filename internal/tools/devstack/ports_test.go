@@ -3,7 +3,7 @@ package devstack_test
 import (
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // A port is chosen only once, even while no server listens on it. Among 600

@@ -1,4 +1,4 @@
-// Package participants finds out the outcome of prepared transactions. It asks
+// Package inquirer finds out the outcome of prepared transactions. It asks
 // their participants from time to time, and rolls back expired transactions as
 // far as txn.ExpiryRule allows. This package only decides when to ask: an Asker
 // sends the question, and a Decider carries out the decision.
@@ -7,7 +7,7 @@
 // a slow participant only delays its own kinds. All replicas share the work: a
 // process that claims a row has it alone for a while, and if the process dies,
 // another one claims the row afterwards.
-package participants
+package inquirer
 
 import (
 	"context"
@@ -86,9 +86,9 @@ const (
 	warnInterval = 30 * time.Second
 )
 
-// Participants handles the participants of the configured kinds. Run may be
-// called only once.
-type Participants struct {
+// Inquirer asks the participants of the configured kinds. Run may be called
+// only once.
+type Inquirer struct {
 	rows    Rows
 	decider Decider
 	asker   Asker
@@ -120,7 +120,7 @@ func (s *search) setPaused(isPaused bool) {
 	}
 }
 
-// New returns the Participants of the external kinds among the given ones, and
+// New returns the Inquirer of the external kinds among the given ones, and
 // registers their gauges.
 func New(
 	rows Rows,
@@ -131,8 +131,8 @@ func New(
 	budget *budget.Time,
 	reg prometheus.Registerer,
 	log *slog.Logger,
-) *Participants {
-	p := &Participants{
+) *Inquirer {
+	i := &Inquirer{
 		rows:     rows,
 		decider:  decider,
 		asker:    asker,
@@ -146,38 +146,38 @@ func New(
 
 	for _, kind := range kinds {
 		if kind.IsExternal() {
-			p.kinds = append(p.kinds, kind)
-			p.searches[kind.Name] = newSearch(askInterval)
+			i.kinds = append(i.kinds, kind)
+			i.searches[kind.Name] = newSearch(askInterval)
 		}
 	}
-	p.gauges = newGauges(reg, p.kinds)
+	i.gauges = newGauges(reg, i.kinds)
 
-	return p
+	return i
 }
 
 // Run asks participants and rolls back expired transactions until ctx is done.
 // It still carries out answers that have arrived by then. Another process
 // repeats the interrupted questions.
-func (p *Participants) Run(ctx context.Context) {
+func (i *Inquirer) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 
-	names := make([]string, 0, len(p.kinds))
-	for _, kind := range p.kinds {
+	names := make([]string, 0, len(i.kinds))
+	for _, kind := range i.kinds {
 		names = append(names, kind.Name)
-		claim := func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimPrepared(ctx, kind.Name, limit) }
-		loops.Go(func() { p.loop(ctx, p.searches[kind.Name], claim, func(t txn.Prepared) { p.ask(ctx, kind, t) }) })
+		claim := func(limit int) ([]txn.Prepared, error) { return i.rows.ClaimPrepared(ctx, kind.Name, limit) }
+		loops.Go(func() { i.loop(ctx, i.searches[kind.Name], claim, func(t txn.Prepared) { i.ask(ctx, kind, t) }) })
 	}
 
-	claimOthers := func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimOthers(ctx, names, limit) }
-	loops.Go(func() { p.loop(ctx, p.others, claimOthers, func(t txn.Prepared) { p.expire(ctx, t) }) })
+	claimOthers := func(limit int) ([]txn.Prepared, error) { return i.rows.ClaimOthers(ctx, names, limit) }
+	loops.Go(func() { i.loop(ctx, i.others, claimOthers, func(t txn.Prepared) { i.expire(ctx, t) }) })
 
-	pause.Loop(ctx, nil, p.measure)
+	pause.Loop(ctx, nil, i.measure)
 	loops.Wait()
 }
 
 // loop claims due transactions and calls work for each, at most
 // maxQuestionsPerKind at a time, until ctx is done.
-func (p *Participants) loop(
+func (i *Inquirer) loop(
 	ctx context.Context,
 	s *search,
 	claim func(limit int) ([]txn.Prepared, error),
@@ -198,7 +198,7 @@ func (p *Participants) loop(
 
 		claimed, err := claim(limit)
 		if err != nil {
-			p.warn(ctx, err)
+			i.warn(ctx, err)
 		}
 
 		for _, t := range claimed {
@@ -218,12 +218,12 @@ func (p *Participants) loop(
 
 // ask asks the participant about one transaction, and then decides it or
 // postpones it.
-func (p *Participants) ask(ctx context.Context, kind *txn.Kind, t txn.Prepared) {
+func (i *Inquirer) ask(ctx context.Context, kind *txn.Kind, t txn.Prepared) {
 	answer := txn.CheckAnswer{State: txn.StateUnknown}
 	asked := false
 	if kind.External.Checked {
-		asking, cancel := context.WithTimeout(ctx, p.timing.ReplyTimeout)
-		answer, asked = p.asker.Ask(asking, t)
+		asking, cancel := context.WithTimeout(ctx, i.timing.ReplyTimeout)
+		answer, asked = i.asker.Ask(asking, t)
 		cancel()
 	}
 
@@ -233,14 +233,14 @@ func (p *Participants) ask(ctx context.Context, kind *txn.Kind, t txn.Prepared) 
 	switch {
 	case stopped && answer.State == txn.StateUnknown: // the process ends during the question, so another process asks
 	case answer.State == txn.StateCommitted:
-		p.commit(ctx, kind, t, answer)
+		i.commit(ctx, kind, t, answer)
 	case answer.State == txn.StateRolledBack:
 		// A rollback can never be invalid.
-		_ = p.decide(ctx, txn.ByCheck, t, txn.DecisionRequest{Decision: txn.DecisionRollback})
+		_ = i.decide(ctx, txn.ByCheck, t, txn.DecisionRequest{Decision: txn.DecisionRollback})
 	case endsByExpiry(kind, t, answer):
-		p.expire(ctx, t)
+		i.expire(ctx, t)
 	default:
-		p.postpone(ctx, kind, t, answer, asked)
+		i.postpone(ctx, kind, t, answer, asked)
 	}
 }
 
@@ -259,9 +259,9 @@ func endsByExpiry(kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) bool {
 	}
 }
 
-func (p *Participants) postpone(ctx context.Context, kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer, asked bool) {
-	if err := p.rows.PostponePrepared(ctx, t.ID, p.pauseAfter(kind, t, answer), answer, asked); err != nil {
-		p.warn(ctx, err) // the transaction is due again when its claim ends
+func (i *Inquirer) postpone(ctx context.Context, kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer, asked bool) {
+	if err := i.rows.PostponePrepared(ctx, t.ID, i.pauseAfter(kind, t, answer), answer, asked); err != nil {
+		i.warn(ctx, err) // the transaction is due again when its claim ends
 	}
 }
 
@@ -270,7 +270,7 @@ func (p *Participants) postpone(ctx context.Context, kind *txn.Kind, t txn.Prepa
 // average. Without such an answer, it grows with each question. The pause also
 // depends on the id, so that transactions which were prepared together are not
 // always asked about together.
-func (p *Participants) pauseAfter(kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) time.Duration {
+func (i *Inquirer) pauseAfter(kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) time.Duration {
 	if !kind.External.Checked {
 		return kind.External.FirstDue() // nobody to ask
 	}
@@ -286,55 +286,55 @@ func (p *Participants) pauseAfter(kind *txn.Kind, t txn.Prepared, answer txn.Che
 	return span/2 + span*time.Duration(h.Sum32()%1024)/1024
 }
 
-func (p *Participants) expire(ctx context.Context, t txn.Prepared) {
-	_ = p.decide(context.WithoutCancel(ctx), txn.ByExpiry, t, txn.DecisionRequest{Decision: txn.DecisionRollback})
+func (i *Inquirer) expire(ctx context.Context, t txn.Prepared) {
+	_ = i.decide(context.WithoutCancel(ctx), txn.ByExpiry, t, txn.DecisionRequest{Decision: txn.DecisionRollback})
 }
 
 // commit commits a transaction that its participant has committed. If the
 // payload or the result in the answer is invalid, the transaction stays prepared
 // until the participant or an operator sends a valid one.
-func (p *Participants) commit(ctx context.Context, kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) {
-	invalid := p.decide(ctx, txn.ByCheck, t, txn.DecisionRequest{
+func (i *Inquirer) commit(ctx context.Context, kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) {
+	invalid := i.decide(ctx, txn.ByCheck, t, txn.DecisionRequest{
 		Decision: txn.DecisionCommit, Payload: answer.Payload, Result: answer.CommitResult,
 	})
 	if invalid == nil {
 		return
 	}
-	p.log.WarnContext(ctx, "a participant has committed with an invalid payload or result",
+	i.log.WarnContext(ctx, "a participant has committed with an invalid payload or result",
 		"id", t.ID, "kind", t.Kind, "error", invalid)
 
 	answer.Why = "the participant has committed with an invalid payload or result: " + invalid.Detail
-	p.postpone(ctx, kind, t, answer, true)
+	i.postpone(ctx, kind, t, answer, true)
 }
 
 // decide carries out a decision. It returns an error only if the decision
 // itself is invalid, and logs other failures.
-func (p *Participants) decide(
+func (i *Inquirer) decide(
 	ctx context.Context, decider txn.Decider, t txn.Prepared, d txn.DecisionRequest,
 ) *txn.Error {
 	d.ID = t.ID
-	err := p.decider.DecideOne(ctx, decider, d)
+	err := i.decider.DecideOne(ctx, decider, d)
 
 	invalid, ok := errors.AsType[*txn.Error](err)
 	if ok && (invalid.Code == txn.CodeInvalidRequest || invalid.Code == txn.CodePayloadTooLarge) {
 		return invalid
 	}
 	if err != nil {
-		p.warn(ctx, err) // the transaction is due again when its claim ends
+		i.warn(ctx, err) // the transaction is due again when its claim ends
 		return nil
 	}
 
-	p.log.InfoContext(ctx, "prepared transaction decided",
+	i.log.InfoContext(ctx, "prepared transaction decided",
 		"id", t.ID, "kind", t.Kind, "decision", d.Decision, "by", decider, "asked", t.Asked)
 
 	return nil
 }
 
 // warn logs a failure, at most once per warnInterval.
-func (p *Participants) warn(ctx context.Context, err error) {
+func (i *Inquirer) warn(ctx context.Context, err error) {
 	if ctx.Err() == nil {
-		p.warnings.Do(func() {
-			p.log.WarnContext(ctx, "failed to process prepared transactions; retrying",
+		i.warnings.Do(func() {
+			i.log.WarnContext(ctx, "failed to process prepared transactions; retrying",
 				"error", err)
 		})
 	}

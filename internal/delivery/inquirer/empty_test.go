@@ -1,4 +1,4 @@
-package participants
+package inquirer
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package participants
+package inquirer
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
-// world is a fake Rows, Asker and Decider. It logs the calls of Participants
+// world is a fake Rows, Asker and Decider. It logs the calls of the Inquirer
 // with their times.
 type world struct {
 	t      *testing.T
@@ -56,7 +56,7 @@ func newWorld(t *testing.T) *world {
 	}
 }
 
-// run lets Participants work for a time, and returns the log.
+// run lets the Inquirer work for a time, and returns the log.
 func (w *world) run(d time.Duration) []string {
 	w.t.Helper()
 
