@@ -78,6 +78,11 @@ func isSecure(u *url.URL) bool {
 
 // Verifier checks tokens. It is safe for concurrent use. Verify takes no lock
 // unless the token names an unknown key.
+//
+// go-jose reads each key. The Verifier fetches the set itself, because the
+// libraries for that fail this package's tests. jwkset refuses a whole set for one
+// malformed key, and all but the first of concurrent tokens with a new key. go-oidc
+// keeps a withdrawn key, and fetches the set for each invented key id.
 type Verifier struct {
 	config  Config
 	client  http.Client
