@@ -1,37 +1,35 @@
-// Command image writes the container image of a release as an OCI archive. It
-// needs no container engine and no base image, because the program is linked
-// statically and needs only root certificates. `docker load`, `podman load` and
-// `skopeo copy` read the archive.
+// Command image writes the container image of a release into a directory, as an
+// OCI layout. It needs no container engine and no base image, because the program
+// is linked statically and needs only root certificates.
 //
-//	image -name registry.example/txsvc -version v1.2.3 -out image.tar amd64=dist/txsvc-amd64 arm64=dist/txsvc-arm64
+//	image -name registry.example/txsvc -version v1.2.3 -out DIR amd64=txsvc-amd64 arm64=txsvc-arm64
 //
-// If the programs are the same, the archive is the same, byte for byte.
+// If the programs are the same, the files are the same, byte for byte. The command
+// is a module of its own, so that txsvc does not depend on its libraries.
 package main
 
 import (
 	"archive/tar"
 	"bytes"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
+	"io/fs"
 	"os"
 	"strings"
+	"testing/fstest"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/static"
+	"github.com/google/go-containerregistry/pkg/v1/types"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-const (
-	typeIndex    = "application/vnd.oci.image.index.v1+json"
-	typeManifest = "application/vnd.oci.image.manifest.v1+json"
-	typeConfig   = "application/vnd.oci.image.config.v1+json"
-	typeLayer    = "application/vnd.oci.image.layer.v1.tar"
-	nonrootID    = 65532 // the user nonroot, as in the Helm chart
-)
+const nonrootID = 65532 // the user nonroot, as in the Helm chart
 
 // release says what the image is called, and where it comes from.
 type release struct {
@@ -45,7 +43,7 @@ func main() {
 	flag.StringVar(&r.name, "name", "", "name of the image, without a tag")
 	flag.StringVar(&r.version, "version", "", "version of the release")
 	flag.StringVar(&r.source, "source", "", "web address of the repository, if it has one")
-	out := flag.String("out", "", "archive to write")
+	out := flag.String("out", "", "directory to write")
 	flag.Parse()
 
 	if err := run(r, *out, flag.Args()); err != nil {
@@ -59,85 +57,37 @@ func run(r release, out string, programs []string) error {
 		return errors.New("give -name, -version, -out, and ARCHITECTURE=PROGRAM")
 	}
 
-	var a archive
-	var manifests []descriptor
+	var index v1.ImageIndex = empty.Index
 	for _, arg := range programs {
 		architecture, path, _ := strings.Cut(arg, "=")
-		program, err := os.ReadFile(path) //nolint:gosec // the caller names it
+		image, err := r.image(architecture, path)
 		if err != nil {
 			return err
 		}
 
-		m, err := a.addImage(r, architecture, program)
-		if err != nil {
-			return err
-		}
-		manifests = append(manifests, m)
+		index = mutate.AppendManifests(index, mutate.IndexAddendum{
+			Add:        image,
+			Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: architecture}},
+		})
 	}
 
-	index, err := a.addJSON(typeIndex, map[string]any{
-		"schemaVersion": 2,
-		"mediaType":     typeIndex,
-		"manifests":     manifests,
-	})
+	dir, err := layout.Write(out, empty.Index)
 	if err != nil {
 		return err
 	}
-	index.Annotations = map[string]string{
+
+	return dir.AppendIndex(index, layout.WithAnnotations(map[string]string{
 		"org.opencontainers.image.ref.name": r.version,
 		"io.containerd.image.name":          r.name + ":" + r.version,
-	}
+	}))
+}
 
-	file, err := os.Create(out) //nolint:gosec // the caller names it
+// image returns the image for one architecture.
+func (r release) image(architecture, programPath string) (v1.Image, error) {
+	files, err := rootFiles(programPath)
 	if err != nil {
-		return err
+		return nil, err
 	}
-
-	return errors.Join(a.write(file, index), file.Close())
-}
-
-// descriptor refers to a blob in the archive.
-type descriptor struct {
-	MediaType   string            `json:"mediaType"`
-	Digest      string            `json:"digest"`
-	Size        int               `json:"size"`
-	Platform    map[string]string `json:"platform,omitempty"`
-	Annotations map[string]string `json:"annotations,omitempty"`
-}
-
-// archive is an OCI image layout.
-type archive struct {
-	blobs []entry
-}
-
-// entry is a file, or a directory if its name ends with a slash.
-type entry struct {
-	name    string
-	mode    int64
-	content []byte
-}
-
-func (a *archive) add(mediaType string, content []byte) descriptor {
-	sum := sha256.Sum256(content)
-	digest := hex.EncodeToString(sum[:])
-	a.blobs = append(a.blobs, entry{"blobs/sha256/" + digest, 0o644, content})
-
-	return descriptor{MediaType: mediaType, Digest: "sha256:" + digest, Size: len(content)}
-}
-
-func (a *archive) addJSON(mediaType string, value any) (descriptor, error) {
-	text, err := json.Marshal(value)
-	return a.add(mediaType, text), err
-}
-
-// addImage adds the image for one architecture.
-func (a *archive) addImage(r release, architecture string, program []byte) (descriptor, error) {
-	var layer bytes.Buffer
-	if err := writeTar(&layer, imageFiles(program)); err != nil {
-		return descriptor{}, err
-	}
-
-	layerBlob := a.add(typeLayer, layer.Bytes())
 
 	labels := map[string]string{
 		"org.opencontainers.image.version":  r.version,
@@ -147,106 +97,53 @@ func (a *archive) addImage(r release, architecture string, program []byte) (desc
 		labels["org.opencontainers.image.source"] = r.source
 	}
 
-	platform := map[string]string{"os": "linux", "architecture": architecture}
-	config, err := a.addJSON(typeConfig, map[string]any{
-		"os":           "linux",
-		"architecture": architecture,
-		"rootfs":       map[string]any{"type": "layers", "diff_ids": []string{layerBlob.Digest}},
-		"config": map[string]any{
-			"User":         fmt.Sprintf("%d:%d", nonrootID, nonrootID),
-			"Entrypoint":   []string{"/usr/local/bin/txsvc"},
-			"Cmd":          []string{"serve"},
-			"Env":          []string{"PATH=/usr/local/bin", "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt"},
-			"ExposedPorts": map[string]any{"8080/tcp": struct{}{}},
-			"Labels":       labels,
+	base := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
+	image, err := mutate.ConfigFile(base, &v1.ConfigFile{
+		OS:           "linux",
+		Architecture: architecture,
+		RootFS:       v1.RootFS{Type: "layers"},
+		Config: v1.Config{
+			User:         fmt.Sprintf("%d:%d", nonrootID, nonrootID),
+			Entrypoint:   []string{"/usr/local/bin/txsvc"},
+			Cmd:          []string{"serve"},
+			Env:          []string{"PATH=/usr/local/bin", "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt"},
+			ExposedPorts: map[string]struct{}{"8080/tcp": {}},
+			Labels:       labels,
 		},
 	})
 	if err != nil {
-		return descriptor{}, err
+		return nil, err
 	}
 
-	manifest, err := a.addJSON(typeManifest, map[string]any{
-		"schemaVersion": 2,
-		"mediaType":     typeManifest,
-		"config":        config,
-		"layers":        []descriptor{layerBlob},
-	})
-	manifest.Platform = platform
-	return manifest, err
+	return mutate.AppendLayers(image, static.NewLayer(files, types.OCIUncompressedLayer))
 }
 
-// imageFiles returns all files and directories of the image.
-func imageFiles(program []byte) []entry {
-	var roots bytes.Buffer
-	for root := range bundle.Roots() {
-		_ = pem.Encode(&roots, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}) // a buffer returns no errors
-	}
-
-	return []entry{
-		{"etc/", 0o755, nil},
-		{"etc/group", 0o644, fmt.Appendf(nil, "nonroot:x:%d:\n", nonrootID)},
-		{"etc/passwd", 0o644, fmt.Appendf(nil, "nonroot:x:%d:%d::/:/sbin/nologin\n", nonrootID, nonrootID)},
-		{"etc/ssl/", 0o755, nil},
-		{"etc/ssl/certs/", 0o755, nil},
-		{"etc/ssl/certs/ca-certificates.crt", 0o644, roots.Bytes()},
-		{"tmp/", 0o1777, nil},
-		{"usr/", 0o755, nil},
-		{"usr/local/", 0o755, nil},
-		{"usr/local/bin/", 0o755, nil},
-		{"usr/local/bin/txsvc", 0o755, program},
-	}
-}
-
-// write writes the archive. The descriptor refers to its image.
-func (a *archive) write(w io.Writer, image descriptor) error {
-	index, err := json.Marshal(map[string]any{
-		"schemaVersion": 2,
-		"mediaType":     typeIndex,
-		"manifests":     []descriptor{image},
-	})
+// rootFiles returns the image's files as a tar archive. They belong to root and
+// have no time.
+func rootFiles(programPath string) ([]byte, error) {
+	program, err := os.ReadFile(programPath) //nolint:gosec // the caller names it
 	if err != nil {
-		return err
+		return nil, err
 	}
 
-	layout := []entry{
-		{"oci-layout", 0o644, []byte(`{"imageLayoutVersion":"1.0.0"}`)},
-		{"index.json", 0o644, index},
-		{"blobs/", 0o755, nil},
-		{"blobs/sha256/", 0o755, nil},
+	var roots []byte
+	for root := range bundle.Roots() {
+		roots = append(roots, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
 	}
 
-	return writeTar(w, append(layout, a.blobs...))
-}
+	group := fmt.Appendf(nil, "nonroot:x:%d:\n", nonrootID)
+	user := fmt.Appendf(nil, "nonroot:x:%d:%d::/:/sbin/nologin\n", nonrootID, nonrootID)
 
-// writeTar writes a tar archive. All files belong to root and have no time, so
-// that every build gives the same archive.
-func writeTar(w io.Writer, entries []entry) error {
-	t := tar.NewWriter(w)
-	written := make(map[string]bool)
-	for _, e := range entries {
-		if written[e.name] { // images of two architectures may share a blob
-			continue
-		}
-		written[e.name] = true
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	err = w.AddFS(fstest.MapFS{
+		"etc/group":                         {Mode: 0o644, Data: group},
+		"etc/passwd":                        {Mode: 0o644, Data: user},
+		"etc/ssl/certs/ca-certificates.crt": {Mode: 0o644, Data: roots},
+		"tmp":                               {Mode: fs.ModeDir | fs.ModeSticky | 0o777},
+		"usr/local/bin/txsvc":               {Mode: 0o755, Data: program},
+	})
+	err = errors.Join(err, w.Close())
 
-		header := &tar.Header{
-			Name:     e.name,
-			Mode:     e.mode,
-			Size:     int64(len(e.content)),
-			Typeflag: tar.TypeReg,
-			Format:   tar.FormatUSTAR,
-		}
-		if strings.HasSuffix(e.name, "/") {
-			header.Typeflag = tar.TypeDir
-		}
-
-		if err := t.WriteHeader(header); err != nil {
-			return err
-		}
-		if _, err := t.Write(e.content); err != nil {
-			return err
-		}
-	}
-
-	return t.Close()
+	return archive.Bytes(), err
 }

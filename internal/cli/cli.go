@@ -134,11 +134,8 @@ func run(ctx context.Context, code server.Code, args []string, stdout, stderr io
 		return err
 	}
 
-	if len(args) > 0 && args[0] == completeArg {
-		for _, word := range completions(parser.Model, args[1:]) {
-			fmt.Fprintln(stdout, word)
-		}
-		return nil
+	if asked, err := completeLine(parser); asked || err != nil {
+		return err
 	}
 
 	command, err := parser.Parse(expandShortcuts(args))
