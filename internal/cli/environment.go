@@ -11,6 +11,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/txsvc/txsvc/internal/util/nearest"
+	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 // listMapper parses settings that are lists. It ignores spaces around commas, and
@@ -59,7 +60,7 @@ func unknownVariableWarnings(model *kong.Application, environ []string) (warning
 	})
 
 	kindsFile := sync.OnceValue(func() string { // kinds can name variables that hold secrets
-		text, _ := os.ReadFile(os.Getenv("TXSVC_CONFIG")) //nolint:gosec // the operator names it
+		text, _ := plaintext.ReadFile(os.Getenv("TXSVC_CONFIG"))
 		return string(text)
 	})
 

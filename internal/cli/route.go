@@ -17,6 +17,7 @@ import (
 	"github.com/txsvc/txsvc/internal/server"
 	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 type routeCommand struct {
@@ -282,8 +283,10 @@ func (c *routeShowCommand) showSpread(r io.Reader, out output, d txn.Destination
 	s := routing.NewSpread(queues, d.Selector)
 	in := c.input("")
 
-	lines := bufio.NewScanner(r)
-	for n := 1; lines.Scan(); n++ {
+	lines := bufio.NewScanner(plaintext.NewReader(r))
+	n := 0
+	for lines.Scan() {
+		n++
 		in.ShardKey = lines.Text()
 		if in.ShardKey == "" {
 			continue
@@ -296,7 +299,7 @@ func (c *routeShowCommand) showSpread(r io.Reader, out output, d txn.Destination
 	}
 
 	if err := lines.Err(); err != nil {
-		return fmt.Errorf("reading keys: %w", err)
+		return fmt.Errorf("reading keys near line %d: %w", max(n, 1), err)
 	}
 
 	if out.json {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres/shell"
 	"github.com/txsvc/txsvc/internal/server"
+	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 type sqlCommand struct {
@@ -45,11 +46,11 @@ func (c *sqlCommand) statements() (string, error) {
 	case c.Text != "":
 		return c.Text, nil
 	case c.File != "":
-		text, err := os.ReadFile(c.File)
-		return strings.TrimPrefix(string(text), "\ufeff"), err
+		text, err := plaintext.ReadFile(c.File)
+		return string(text), err
 	default:
-		text, err := io.ReadAll(os.Stdin)
-		return strings.TrimPrefix(string(text), "\ufeff"), err
+		text, err := plaintext.Read(os.Stdin)
+		return string(text), err
 	}
 }
 

@@ -8,12 +8,12 @@ import (
 
 func TestStatementsOfAFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "tables.sql")
-	if err := os.WriteFile(file, []byte("\ufeffselect 1"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("\xff\xfes\x00e\x00l\x00e\x00c\x00t\x00 \x001\x00"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
 	if got, err := (&sqlCommand{File: file}).statements(); err != nil || got != "select 1" {
-		t.Errorf("got %q (%v), want the statement without the byte order mark", got, err)
+		t.Errorf("got %q (%v), want the statement that the file has in UTF-16", got, err)
 	}
 
 	if _, err := (&sqlCommand{File: file, Text: "select 2"}).statements(); err == nil {

@@ -7,13 +7,13 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/server"
 	"github.com/txsvc/txsvc/internal/tools/verify"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 type verifyCommand struct {
@@ -342,14 +342,14 @@ func (c *verifyCommand) kinds() ([]verify.KindLoad, error) {
 	}
 
 	for name, file := range c.Payload {
-		text, err := os.ReadFile(file) //nolint:gosec // the operator names it
+		text, err := plaintext.ReadFile(file)
 		if err != nil {
 			return nil, fmt.Errorf("--payload: %w", err)
 		}
 		of(name).Payload = string(text)
 	}
 	for name, file := range c.RejectedPayload {
-		text, err := os.ReadFile(file) //nolint:gosec // the operator names it
+		text, err := plaintext.ReadFile(file)
 		if err != nil {
 			return nil, fmt.Errorf("--rejected-payload: %w", err)
 		}

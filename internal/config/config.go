@@ -173,13 +173,9 @@ func Load(name string, types selector.Registry) (*File, error) {
 // Schemas are read from dir, the file's directory.
 func Parse(name string, text []byte, dir fs.FS, types selector.Registry) (*File, error) {
 	text, err := plaintext.UTF8(text)
-	if err != nil {
-		at := Problem{Line: 1, Column: 1, Message: err.Error()}
-		if e, ok := errors.AsType[*plaintext.EncodingError](err); ok {
-			at.Line = e.Line
-			at.Column = e.Column
-		}
-		return nil, &Error{Name: name, Problems: []Problem{at}}
+	if at, ok := errors.AsType[*plaintext.EncodingError](err); ok {
+		problem := Problem{Line: at.Line, Column: at.Column, Message: plaintext.WrongEncoding}
+		return nil, &Error{Name: name, Problems: []Problem{problem}}
 	}
 
 	r := newFileReader(string(text), dir, types)
@@ -190,11 +186,7 @@ func Parse(name string, text []byte, dir fs.FS, types selector.Registry) (*File,
 		return file, nil
 	}
 
-	r.blameCharacter(func(text string) []Problem {
-		repaired := newFileReader(text, dir, types)
-		repaired.file()
-		return repaired.problems
-	})
+	r.reportBlank()
 
 	return nil, &Error{Name: name, Problems: sortProblems(r.problems)}
 }

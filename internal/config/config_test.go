@@ -815,7 +815,7 @@ func TestParseRefuses(t *testing.T) {
 		{
 			"another encoding",
 			kind("tag: gr\xf6\xdfe"),
-			"3:12: this character is not UTF-8; save the file as UTF-8 (Windows' editors call another encoding ANSI)",
+			"3:12: this character is not UTF-8 text; save the file as UTF-8 (Windows' editors call another encoding ANSI)",
 		},
 
 		// Selectors.

@@ -57,27 +57,17 @@ func (r *reader) reportLookalikeNear(line int) bool {
 	return false
 }
 
-// blameCharacter adds the tab or lookalike that causes the first problem, unless
-// a problem names such a character already. read returns the problems of a text.
-func (r *reader) blameCharacter(read func(text string) []Problem) {
+// reportBlank adds a tab or an unusual space that may have caused the problems,
+// unless a problem names such a character already.
+func (r *reader) reportBlank() {
 	for _, p := range r.problems {
 		if strings.Contains(p.Message, "U+") || strings.Contains(p.Message, "here is a tab") {
 			return
 		}
 	}
 
-	suspect, found := plaintext.BlameInYAML(r.text, func(text string) string {
-		problems := sortProblems(read(text))
-		if len(problems) == 0 {
-			return ""
-		}
-
-		first := problems[0]
-		first.Column = 0 // spaces in the place of a harmless tab move the column
-		return first.String()
-	})
-	if found {
-		r.addProblemAt(suspect.Line, suspect.Column, "", "%s", suspect.Cause)
+	if blank, found := plaintext.BlankInYAML(r.text); found {
+		r.addProblemAt(blank.Line, blank.Column, "", "%s", blank.Cause)
 	}
 }
 

@@ -17,14 +17,9 @@ import (
 // it needs neither the user's selectors nor the kinds' schemas, and ignores
 // mistakes that do not concern topics.
 func LoadTopics(name string) (map[string]Topic, error) {
-	text, err := os.ReadFile(name) //nolint:gosec // the operator names it
+	text, err := plaintext.ReadFile(name)
 	if err != nil {
 		return nil, fmt.Errorf("reading the configuration: %w", err)
-	}
-
-	text, err = plaintext.UTF8(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 
 	r := newFileReader(string(text), os.DirFS(filepath.Dir(name)), selector.Registry{})

@@ -11,6 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/config"
 	"github.com/txsvc/txsvc/internal/participant"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 // Participants has the setting that limits which hosts a check_url may reach.
@@ -98,7 +99,7 @@ func readSecret(file *config.File, external *config.External) (text, missing str
 		path = filepath.Join(filepath.Dir(file.Name), path)
 	}
 
-	content, err := os.ReadFile(path) //nolint:gosec // the operator names it
+	content, err := plaintext.ReadFile(path)
 	if err != nil {
 		return "", fmt.Sprintf("cannot be read: %v", err)
 	}

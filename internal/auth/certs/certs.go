@@ -4,14 +4,15 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync/atomic"
 
+	"github.com/txsvc/txsvc/internal/util/plaintext"
 	"github.com/txsvc/txsvc/internal/util/watch"
 )
 
@@ -91,7 +92,7 @@ func load(files Files, contents [][]byte) (*tls.Config, error) {
 // certificates are issued by the authorities in the file roots. cert and key
 // name the client's own certificate, or are empty.
 func Client(roots, cert, key string) (*tls.Config, error) {
-	text, err := os.ReadFile(roots) //nolint:gosec // the operator names it
+	text, err := plaintext.ReadFile(roots)
 	if err != nil {
 		return nil, err //nolint:wrapcheck // the error already names the file
 	}
@@ -105,11 +106,21 @@ func Client(roots, cert, key string) (*tls.Config, error) {
 		return config, nil
 	}
 
-	pair, err := tls.LoadX509KeyPair(cert, key)
+	pair, err := loadPair(cert, key)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", cert, key, err)
 	}
 	config.Certificates = []tls.Certificate{pair}
 
 	return config, nil
+}
+
+func loadPair(certPath, keyPath string) (tls.Certificate, error) {
+	cert, certErr := plaintext.ReadFile(certPath)
+	key, keyErr := plaintext.ReadFile(keyPath)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+
+	return tls.X509KeyPair(cert, key)
 }

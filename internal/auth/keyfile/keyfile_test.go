@@ -202,16 +202,21 @@ func TestMistakesAreNamed(t *testing.T) {
 		"an alias":      {"keys: &hunter2\n- *hunter2", "f:1: keys: must be a list"},
 		"a field twice": {good + "  name: hunter2", "f:5: is not valid YAML: a field is given twice"},
 		"an open quote": {good + "  tenant: 'hunter2", "f:5: is not valid YAML: a quote is not closed"},
-		"a tab":         {good + "\ttenant: hunter2", "f:5:1: here is a tab: YAML is indented with spaces"},
+		"a tab": {
+			good + "\ttenant: hunter2",
+			"f:5:1: here is a tab: YAML is indented with spaces; " +
+				"f:5: is not valid YAML: check the indentation, and the space after each colon",
+		},
 		"a no-break space": {
 			good + "  tenant:\u00a0hunter2",
-			"f:5:10: here is the character U+00A0, a no-break space, in the place of a space",
+			"f:5:10: here is the character U+00A0, a no-break space, in the place of a space; " +
+				"f:5: is not valid YAML: check the indentation, and the space after each colon",
 		},
 		"a harmless tab": {good + "  tenant: a\t# it’s\n  rate: [hunter2]", "f:6: keys[0].rate: must be a text"},
 		"a tag":          {"keys:\n- name: !!binary hunter2", "f:2: keys[0].name: must be a text"},
 		"not UTF-8 at all": {
 			"keys:\n- name: \xff\xfe",
-			"f:2: this character is not UTF-8; save the file as UTF-8 (Windows' editors call another encoding ANSI)",
+			"f:2:9: this character is not UTF-8 text; save the file as UTF-8 (Windows' editors call another encoding ANSI)",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,7 +1,6 @@
 package keyfile
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -26,37 +25,29 @@ import (
 func Parse(name string, text []byte) (keys []access.Key, warning string, err error) {
 	text, err = plaintext.UTF8(text)
 	if err != nil {
-		line := 1
-		if located, ok := errors.AsType[*plaintext.EncodingError](err); ok {
-			line = located.Line
-		}
-		return nil, "", fmt.Errorf("%s:%d: %w", name, line, err)
+		return nil, "", fmt.Errorf("%s:%w", name, err)
 	}
 
 	p := newReader(name)
 	if err := p.readDocument(text); err != nil {
-		return nil, "", blame(name, text, err)
+		return nil, "", withBlank(name, text, err)
 	}
 	if p.warning != nil {
-		warning = blame(name, text, p.warning).Error()
+		warning = withBlank(name, text, p.warning).Error()
 	}
 
 	return p.keys, warning, nil
 }
 
-// blame returns the place of an invisible character that causes the mistake, or
-// else the mistake itself.
-func blame(name string, text []byte, mistake error) error {
-	suspect, found := plaintext.BlameInYAML(string(text), func(text string) string {
-		p := newReader(name)
-		err := p.readDocument([]byte(text))
-		return fmt.Sprint(cmp.Or(err, p.warning))
-	})
-	if !found {
+// withBlank adds the place of a tab or an unusual space that may have caused the
+// mistake, unless the mistake names a character already.
+func withBlank(name string, text []byte, mistake error) error {
+	blank, found := plaintext.BlankInYAML(string(text))
+	if !found || strings.Contains(mistake.Error(), "U+") {
 		return mistake
 	}
 
-	return fmt.Errorf("%s:%d:%d: %s", name, suspect.Line, suspect.Column, suspect.Cause)
+	return fmt.Errorf("%s:%d:%d: %s; %w", name, blank.Line, blank.Column, blank.Cause, mistake)
 }
 
 // syntaxCause explains a message of the YAML parser. It never returns the
@@ -85,11 +76,15 @@ func newReader(name string) *reader { return &reader{name: name, seen: make(map[
 
 func (p *reader) errorf(at ast.Node, field, format string, args ...any) error {
 	line := 1
+	mistake := fmt.Sprintf(format, args...)
 	if token := at.GetToken(); token != nil && token.Position != nil {
 		line = token.Position.Line
+		if _, name := plaintext.Find(token.Value); name != "" && !strings.Contains(mistake, name) {
+			mistake += "; it has the character " + name
+		}
 	}
 
-	return fmt.Errorf("%s:%d: %s: %s", p.name, line, field, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%s:%d: %s: %s", p.name, line, field, mistake)
 }
 
 func (p *reader) readDocument(text []byte) error {

@@ -127,11 +127,11 @@ func (l loader) Load(location string) (any, error) {
 
 	name := strings.TrimPrefix(u.Path, "/")
 	text, err := fs.ReadFile(l.dir, name)
-	if err == nil {
-		text, err = plaintext.UTF8(text)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the schema: %w", err)
+	}
+	if text, err = plaintext.UTF8(text); err != nil {
+		return nil, fmt.Errorf("%s:%w", name, err)
 	}
 	l.read[name] = text
 

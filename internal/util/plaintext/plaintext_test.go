@@ -1,6 +1,8 @@
 package plaintext_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/util/plaintext"
@@ -9,34 +11,45 @@ import (
 func TestUTF8(t *testing.T) {
 	t.Parallel()
 
-	for name, tc := range map[string]struct{ file, text, err string }{
+	for name, tc := range map[string]struct{ file, text, place string }{
 		"plain":                        {"a: ü\n", "a: ü\n", ""},
 		"a byte order mark":            {"\xef\xbb\xbfa: ü", "a: ü", ""},
 		"UTF-16 as Windows saves it":   {"\xff\xfea\x00:\x00\xfc\x00\x3d\xd8\x00\xde", "a:ü😀", ""},
 		"UTF-16, the other byte first": {"\xfe\xff\x00a\x00:", "a:", ""},
-		"UTF-16 without a mark":        {"a\x00:\x00", "a:", ""},
-		"the same, the other way":      {"\x00a\x00:", "a:", ""},
-		"half a character": {
-			"\xff\xfea",
-			"",
-			"the file is UTF-16 with half a character at its end; save it as UTF-8",
-		},
-		"Windows-1252": {
-			"a\nbü: \xfc",
-			"",
-			"this character is not UTF-8; save the file as UTF-8 (Windows' editors call another encoding ANSI)",
-		},
-		"empty": {"", "", ""},
+		"UTF-16 without a mark":        {"a\x00:\x00", "", "1:2: "},
+		"Windows-1252":                 {"a\nbü: \xfc", "", "2:5: "},
+		"the same behind a mark":       {"\xef\xbb\xbfa\xfcb", "", "1:2: "},
+		"the same in a large file":     {strings.Repeat("ü\n", 9000) + "\xfc\n", "", "9001:1: "},
+		"one character":                {"a", "a", ""},
+		"empty":                        {"", "", ""},
 	} {
-		got, err := plaintext.UTF8([]byte(tc.file))
-		errMatches := (err == nil) == (tc.err == "") && (err == nil || err.Error() == tc.err)
-		if string(got) != tc.text || !errMatches {
-			t.Errorf("%s: got %q, %v, want %q, %q", name, got, err, tc.text, tc.err)
+		want := "<nil>"
+		if tc.place != "" {
+			want = tc.place + plaintext.WrongEncoding
 		}
 
-		e, ok := err.(*plaintext.EncodingError) //nolint:errorlint // it is not wrapped
-		if ok && (e.Line != 2 || e.Column != 5) {
-			t.Errorf("%s: got %d:%d, want 2:5", name, e.Line, e.Column)
+		got, err := plaintext.UTF8([]byte(tc.file))
+		if string(got) != tc.text || fmt.Sprint(err) != want {
+			t.Errorf("%s: got %q, %v, want %q, %s", name, got, err, tc.text, want)
+		}
+	}
+}
+
+func TestBlankInYAML(t *testing.T) {
+	t.Parallel()
+
+	for text, want := range map[string]string{ // the place, or 0:0
+		"a:\n\tb: 1":                            "2:1",
+		"ü:\u00a0b":                             "1:3",
+		"a: b\u200b":                            "1:5",
+		"a: b\t# c\td":                          "0:0",
+		"a: 'b\tc'\nd: \"\u00a0\"":              "0:0",
+		"a: 数量，不足 – “x”":                        "0:0",
+		"a: |-\r\n  b\tc\r\n\r\n  \td\r\ne:\tf": "5:3",
+	} {
+		blank, _ := plaintext.BlankInYAML(text)
+		if got := fmt.Sprintf("%d:%d", blank.Line, blank.Column); got != want {
+			t.Errorf("%q: got %s, want %s", text, got, want)
 		}
 	}
 }

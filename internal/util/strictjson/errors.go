@@ -57,8 +57,6 @@ func (r *Reader) toError(err error) *Error {
 	// The tokenizer's own limit of 10,000 levels, whose error is not exported.
 	case strings.Contains(syntaxErr.Err.Error(), "max depth"):
 		return tooDeep(pointer)
-	case r.isUTF16():
-		return &Error{Fault: InvalidUTF8, Message: "is UTF-16; JSON is sent as UTF-8"}
 	case r.badUTF8(offset):
 		return &Error{
 			Fault:   InvalidUTF8,
@@ -80,6 +78,7 @@ func (r *Reader) toError(err error) *Error {
 
 // commonMistakes are common mistakes that people bring from other formats.
 var commonMistakes = []struct{ prefix, why string }{
+	{"\x00", "JSON has no zero bytes; send it as UTF-8"},
 	{"//", "JSON has no comments"},
 	{"/*", "JSON has no comments"},
 	{"#", "JSON has no comments"},
@@ -109,17 +108,6 @@ func hintAt(rest []byte) string {
 		}
 	}
 	return ""
-}
-
-// isUTF16 guesses whether the text is UTF-16: it then begins with a byte order
-// mark, or with an ASCII character that has a zero byte.
-func (r *Reader) isUTF16() bool {
-	if len(r.data) < 2 {
-		return false
-	}
-
-	hasMark := r.data[0] >= 0xfe && r.data[1] >= 0xfe
-	return hasMark || r.data[0] == 0 || r.data[1] == 0
 }
 
 func (r *Reader) badUTF8(offset int64) bool {

@@ -13,8 +13,6 @@ import (
 	"sync"
 
 	"github.com/go-json-experiment/json/jsontext"
-
-	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 // Reader reads one JSON value from memory. All errors of its methods are
@@ -36,8 +34,8 @@ const maxReusedSize = 64 << 10
 
 // Open returns a Reader for the text. The caller has to call Close.
 func Open(text []byte) *Reader {
-	r := readers.Get().(*Reader) //nolint:forcetypeassert // the pool holds nothing else
-	r.reset(bytes.TrimPrefix(text, []byte(plaintext.ByteOrderMark)))
+	r := readers.Get().(*Reader)                      //nolint:forcetypeassert // the pool holds nothing else
+	r.reset(bytes.TrimPrefix(text, []byte("\ufeff"))) // RFC 8259 lets a parser ignore a byte order mark
 	return r
 }
 

@@ -24,8 +24,13 @@ func (t *table) syntax() {
 				"",
 				"is not valid JSON, at byte 0: here is the character U+FEFF, a byte order mark",
 			},
-			{"UTF-16", "\xff\xfe{\x00", "", "is UTF-16; JSON is sent as UTF-8"},
-			{"UTF-16 without a byte order mark", "\x00{\x00}", "", "is UTF-16; JSON is sent as UTF-8"},
+			{"UTF-16", "\xff\xfe{\x00", "", "is not valid UTF-8, at byte 0"},
+			{
+				"UTF-16 without a byte order mark",
+				"\x00{\x00}",
+				"",
+				"is not valid JSON, at byte 0: JSON has no zero bytes; send it as UTF-8",
+			},
 			{
 				"typographic quotes",
 				`{«“shard_key”:"a"}`,
