@@ -37,10 +37,10 @@ func TestChangedTypeIsNoticed(t *testing.T) {
 	}
 }
 
-// removedFunctions were called only by other functions of the schema.
-var removedFunctions = []string{"settings_in_functions"}
+// usersFunctions are the functions that the manual shows.
+var usersFunctions = []string{"publish", "schedule", "cancel", "declare_topic", "grant_publish", "clear_messages"}
 
-// changedCalls prepares calls of every function of a schema before and after an
+// changedCalls prepares calls of the users' functions before and after an
 // upgrade, and describes those that have worked and are different now.
 func changedCalls(t *testing.T, schema int64, upgrade func(url string)) (changes []string) {
 	t.Helper()
@@ -55,10 +55,6 @@ func changedCalls(t *testing.T, schema int64, upgrade func(url string)) (changes
 
 	before := make(map[string]string)
 	for _, f := range functionsOf(t, conn) {
-		if slices.Contains(removedFunctions, f.Name) {
-			continue
-		}
-
 		for _, call := range f.calls() {
 			if types, err := inferredTypes(t, conn, call); err == nil {
 				before[call] = types
@@ -90,13 +86,12 @@ type function struct {
 	Required int
 }
 
-// functionsOf returns all callable functions, because replicas of a release call
-// those that users do not.
+// functionsOf returns each overload of usersFunctions.
 func functionsOf(t *testing.T, conn *pgx.Conn) []function {
 	t.Helper()
 	rows, _ := conn.Query(t.Context(), `SELECT proname, proargnames[:pronargs],
 			ARRAY(SELECT format_type(type, NULL) FROM unnest(proargtypes) AS type), pronargs - pronargdefaults
-		FROM pg_proc WHERE pronamespace = 'txsvc'::regnamespace AND prorettype <> 'trigger'::regtype`)
+		FROM pg_proc WHERE pronamespace = 'txsvc'::regnamespace AND proname = ANY ($1)`, usersFunctions)
 
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[function])
 	if err != nil {

@@ -37,8 +37,8 @@ const detach = `
 	UPDATE txsvc.transactions SET delivery = 'none', delivered_at = NULL, lease_until = NULL, last_error = NULL,
 		decided_at = coalesce(decided_at, now()) WHERE delivery <> 'none';
 	UPDATE txsvc.senders
-		SET places = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL
-		WHERE places IS NOT NULL;
+		SET seqs = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL
+		WHERE seqs IS NOT NULL;
 	TRUNCATE txsvc.published, txsvc.prepared, txsvc.producers, txsvc.visible, txsvc.brokers, txsvc.losses,
 		txsvc.receipts;
 	INSERT INTO txsvc.audit (request_id, principal, remote, action, outcome)

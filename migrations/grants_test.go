@@ -35,7 +35,7 @@ func TestReleasedGrants(t *testing.T) {
 			SELECT txsvc.publish('t', n::text, 'x') FROM generate_series(1, 100) n`))
 	}
 
-	execSQL(t, database, withRoleNames(`SET ROLE SERVICE; SELECT txsvc.take_line(n) FROM generate_series(1, 100) n;
+	execSQL(t, database, withRoleNames(`SET ROLE SERVICE; SELECT txsvc.lock_key(n) FROM generate_series(1, 100) n;
 		INSERT INTO txsvc.api_keys (hash, name, scopes) VALUES ('', 'shop', '{submit}');
 		INSERT INTO txsvc.tenants (name) VALUES ('acme') ON CONFLICT DO NOTHING`))
 }

@@ -33,7 +33,8 @@ var (
 	indexPattern = regexp.MustCompile(`(?i)^CREATE (UNIQUE )?INDEX (?:CONCURRENTLY )?` +
 		`(?:IF NOT EXISTS )?(\w+) ON (\w+)\.`)
 	addColumnPattern     = regexp.MustCompile(`(?i)\bADD COLUMN (?:IF NOT EXISTS )?(\w+)`)
-	removePattern        = regexp.MustCompile(`(?is)^DROP |^ALTER .*\bRENAME TO\b`)
+	renamePattern        = regexp.MustCompile(`(?i)^ALTER \w+ (IF EXISTS )?(\w+)\.(\w+) RENAME TO (\w+)`)
+	removePattern        = regexp.MustCompile(`(?i)^DROP `)
 	dropKeyPattern       = regexp.MustCompile(`(?is)^ALTER TABLE (\w+\.\w+) .*\bDROP CONSTRAINT (?:IF EXISTS )?\w+_pkey\b`)
 	qualifiedNamePattern = regexp.MustCompile(`\b(?:txsvc|public)\.\w+`)
 	commentPattern       = regexp.MustCompile(`--.*`)
@@ -96,6 +97,10 @@ func changesOf(s string) (changes []change) {
 
 	if m := indexPattern.FindStringSubmatch(s); m != nil {
 		return []change{{object: m[3] + "." + m[2], optional: m[1] == ""}}
+	}
+
+	if m := renamePattern.FindStringSubmatch(s); m != nil {
+		return []change{{object: m[2] + "." + m[3], removes: true}, {object: m[2] + "." + m[4], optional: m[1] != ""}}
 	}
 
 	if removePattern.MatchString(s) {

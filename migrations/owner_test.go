@@ -77,7 +77,7 @@ func (s site) wantWorking() {
 	s.wantOneOwner()
 
 	execSQL(s.t, s.as("service"), `DELETE FROM txsvc.known_queues; TABLE txsvc.unsent; TABLE txsvc.history_n_seq;
-		INSERT INTO txsvc.topics (name, ordered, selector, line_seed, asleep) VALUES ('t', true, 'hash', 0, true);
+		INSERT INTO txsvc.topics (name, ordered, selector, key_seed, asleep) VALUES ('t', true, 'hash', 0, true);
 		DO $$ BEGIN
 			ASSERT NOT has_table_privilege('txsvc.api_keys', 'INSERT, UPDATE, DELETE');
 			ASSERT NOT has_table_privilege('txsvc.migrations_core', 'INSERT, UPDATE, DELETE');

@@ -35,10 +35,10 @@ CREATE DOMAIN txsvc.time_text AS text;
 -- Sequences
 --
 
-CREATE SEQUENCE txsvc.line AS bigint
+CREATE SEQUENCE txsvc.revivals AS bigint
     START 1 INCREMENT 1 MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1;
 
-CREATE SEQUENCE txsvc.revivals AS bigint
+CREATE SEQUENCE txsvc.seq AS bigint
     START 1 INCREMENT 1 MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1;
 
 --
@@ -112,10 +112,10 @@ CREATE TABLE txsvc.flushes (
 );
 ALTER TABLE txsvc.flushes REPLICA IDENTITY FULL;
 
-CREATE TABLE txsvc.held_lines (
-    line bigint NOT NULL,
+CREATE TABLE txsvc.held_keys (
+    key bigint NOT NULL,
     holder xid8 NOT NULL,
-    CONSTRAINT held_lines_pkey PRIMARY KEY (line)
+    CONSTRAINT held_keys_pkey PRIMARY KEY (key)
 );
 
 CREATE TABLE txsvc.history (
@@ -188,7 +188,7 @@ CREATE TABLE txsvc.producers (
     seen_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     format integer NOT NULL DEFAULT 1,
     visible_before timestamp with time zone,
-    settled_before timestamp with time zone,
+    ended_before timestamp with time zone,
     ceiling timestamp with time zone,
     passed_before timestamp with time zone,
     exceptions timestamp with time zone[],
@@ -197,7 +197,7 @@ CREATE TABLE txsvc.producers (
 
 CREATE TABLE txsvc.published (
     topic text COLLATE "C" NOT NULL,
-    n bigint NOT NULL,
+    seq bigint NOT NULL,
     uniq_key text COLLATE "C" NOT NULL,
     id text COLLATE "C",
     reserved boolean NOT NULL,
@@ -212,7 +212,7 @@ CREATE TABLE txsvc.published (
     selector_arg jsonb,
     body bytea NOT NULL,
     created_at timestamp with time zone NOT NULL,
-    CONSTRAINT published_pkey PRIMARY KEY (topic, n)
+    CONSTRAINT published_pkey PRIMARY KEY (topic, seq)
 );
 ALTER TABLE txsvc.published SET (
     autovacuum_vacuum_cost_delay=0,
@@ -220,7 +220,7 @@ ALTER TABLE txsvc.published SET (
     autovacuum_vacuum_scale_factor=0,
     autovacuum_vacuum_threshold=20000
 );
-CREATE INDEX published_lines ON txsvc.published USING btree (topic, shard_key, n)
+CREATE INDEX published_keys ON txsvc.published USING btree (topic, shard_key, seq)
     WHERE ordered;
 CREATE INDEX published_parent ON txsvc.published USING btree (parent)
     WHERE parent IS NOT NULL;
@@ -264,7 +264,7 @@ CREATE TABLE txsvc.senders (
     topic text COLLATE "C" NOT NULL,
     sender text,
     until timestamp with time zone,
-    places bigint[],
+    seqs bigint[],
     routes integer[],
     brokers text[],
     queues integer[],
@@ -272,8 +272,8 @@ CREATE TABLE txsvc.senders (
     reasons text[],
     CONSTRAINT senders_pkey PRIMARY KEY (topic)
 );
-ALTER TABLE txsvc.senders ALTER places SET STORAGE EXTERNAL;
 ALTER TABLE txsvc.senders ALTER routes SET STORAGE EXTERNAL;
+ALTER TABLE txsvc.senders ALTER seqs SET STORAGE EXTERNAL;
 ALTER TABLE txsvc.senders SET (
     autovacuum_vacuum_scale_factor=0,
     autovacuum_vacuum_threshold=1000,
@@ -284,7 +284,7 @@ CREATE TABLE txsvc.sending (
     topic text COLLATE "C" NOT NULL,
     sender text,
     until timestamp with time zone,
-    places bigint[],
+    seqs bigint[],
     routes integer[],
     brokers text[],
     queues integer[],
@@ -293,8 +293,8 @@ CREATE TABLE txsvc.sending (
     batch bigint NOT NULL DEFAULT 0,
     CONSTRAINT sending_pkey PRIMARY KEY (topic, batch)
 );
-ALTER TABLE txsvc.sending ALTER places SET STORAGE EXTERNAL;
 ALTER TABLE txsvc.sending ALTER routes SET STORAGE EXTERNAL;
+ALTER TABLE txsvc.sending ALTER seqs SET STORAGE EXTERNAL;
 ALTER TABLE txsvc.sending SET (
     autovacuum_vacuum_scale_factor=0,
     autovacuum_vacuum_threshold=1000,
@@ -326,7 +326,7 @@ CREATE TABLE txsvc.topics (
     ordered boolean NOT NULL,
     selector text NOT NULL,
     declared_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
-    line_seed bigint NOT NULL,
+    key_seed bigint NOT NULL,
     origin bytea NOT NULL DEFAULT SUBSTRING(uuid_send(gen_random_uuid()) FROM 1 FOR 6),
     asleep boolean NOT NULL DEFAULT false,
     proxied boolean NOT NULL DEFAULT false,
@@ -370,7 +370,7 @@ CREATE TABLE txsvc.transactions (
     last_error text,
     outbox boolean NOT NULL DEFAULT false,
     ordered boolean NOT NULL DEFAULT false,
-    line bigint,
+    seq bigint,
     fingerprint bytea,
     tenant text,
     parent text,
@@ -390,15 +390,15 @@ ALTER TABLE txsvc.transactions SET (
 CREATE INDEX transactions_created ON txsvc.transactions USING btree (created_at);
 CREATE INDEX transactions_due ON txsvc.transactions USING btree (ordered, outbox, lease_until)
     WHERE delivery = 'pending'::text;
+CREATE INDEX transactions_keys ON txsvc.transactions USING btree (topic, shard_key, seq)
+    WHERE delivery = 'pending'::text AND ordered;
 CREATE INDEX transactions_late ON txsvc.transactions USING btree (GREATEST(delivered_at, decided_at))
     WHERE (GREATEST(delivered_at, decided_at) - created_at) > '00:00:10'::interval;
-CREATE INDEX transactions_lines ON txsvc.transactions USING btree (topic, shard_key, line)
-    WHERE delivery = 'pending'::text AND ordered;
 CREATE INDEX transactions_outbox ON txsvc.transactions USING btree (broker, topic, lease_until)
     WHERE delivery = 'pending'::text AND outbox AND NOT ordered;
 CREATE INDEX transactions_parent ON txsvc.transactions USING btree (parent)
     WHERE parent IS NOT NULL;
-CREATE INDEX transactions_scheduled ON txsvc.transactions USING btree (topic, deliver_at, line)
+CREATE INDEX transactions_scheduled ON txsvc.transactions USING btree (topic, deliver_at, seq)
     WHERE delivery = 'scheduled'::text;
 CREATE INDEX transactions_uncommitted ON txsvc.transactions USING btree (created_at)
     WHERE state <> 'committed'::text;
@@ -434,7 +434,7 @@ BEGIN
             USING ERRCODE = ''insufficient_privilege'';
     END IF;
 
-    SELECT t.ordered, t.asleep, t.proxied, t.line_seed, t.origin, EXISTS (SELECT FROM txsvc.publishers),
+    SELECT t.ordered, t.asleep, t.proxied, t.key_seed, t.origin, EXISTS (SELECT FROM txsvc.publishers),
             split_part(split_part(t.selector, ''!007B"type":"java_hash","key_type":"'', 2), ''"'', 1)
         INTO in_order, notifies, proxied, seed, origin, binds, numbers
         FROM txsvc.topics t
@@ -608,24 +608,32 @@ DECLARE
     message record;
 BEGIN
     IF has_function_privilege(caller,
-            ''txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)''::regprocedure::oid, ''EXECUTE'') IS NOT TRUE THEN
-        RAISE EXCEPTION ''txsvc.cancel: the role !0025 may not publish'', caller USING ERRCODE = ''insufficient_privilege'';
+            ''txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)''::regprocedure::oid,
+            ''EXECUTE'') IS NOT TRUE THEN
+        RAISE EXCEPTION ''txsvc.cancel: the role !0025 may not publish'', caller
+            USING ERRCODE = ''insufficient_privilege'';
     END IF;
 
     -- Without the setting, the tenant depends on the role''s bindings and on the message''s topic.
     IF tenants[1] IS NULL THEN
-        tenants := tenants || ARRAY(SELECT p.tenant FROM txsvc.publishers p, to_regrole(quote_ident(p.name)) AS bound
-            WHERE p.tenant IS NOT NULL AND (pg_has_role(caller, bound, ''USAGE'') OR pg_has_role(session_user, bound, ''USAGE'')));
+        tenants := tenants || ARRAY(
+            SELECT p.tenant FROM txsvc.publishers p, to_regrole(quote_ident(p.name)) AS bound
+            WHERE p.tenant IS NOT NULL
+                AND (pg_has_role(caller, bound, ''USAGE'') OR pg_has_role(session_user, bound, ''USAGE'')));
     END IF;
 
     FOREACH owner IN ARRAY tenants LOOP
         SELECT t.id, t.tenant, t.topic, t.delivery INTO message FROM txsvc.transactions t
-            WHERE t.id = concat(owner || ''/'', id) AND t.tenant IS NOT DISTINCT FROM owner AND t.deliver_at IS NOT NULL;
+            WHERE t.id = concat(owner || ''/'', id) AND t.tenant IS NOT DISTINCT FROM owner
+                AND t.deliver_at IS NOT NULL;
         CONTINUE WHEN NOT FOUND;
         CONTINUE WHEN NOT txsvc.is_own_message(caller, message.tenant, message.topic);
 
+        -- A repeated cancel only reads the row, so it waits for nobody and fails no other
+        -- transaction. Its marker still frees the id for this transaction; see
+        -- txsvc.free_cancelled_id.
         IF message.delivery = ''none'' THEN
-            PERFORM txsvc.swap_cancel_note(message.id, true);
+            PERFORM txsvc.swap_cancel_marker(message.id, true);
             RETURN true;
         END IF;
 
@@ -654,7 +662,8 @@ BEGIN
     IF NOT FOUND THEN
         BEGIN
             PERFORM FROM txsvc.transactions t
-                WHERE t.id = message AND t.delivery || '''' IN (''scheduled'', ''none'') AND t.deliver_at IS NOT NULL
+                WHERE t.id = message AND t.delivery || '''' IN (''scheduled'', ''none'')
+                    AND t.deliver_at IS NOT NULL
                     AND txsvc.is_own_message(caller, t.tenant, t.topic)
                 FOR NO KEY UPDATE;
             IF NOT FOUND THEN
@@ -666,8 +675,9 @@ BEGIN
     END IF;
 
     UPDATE txsvc.transactions t
-        SET delivery = ''none'', cancelled_in = pg_current_xact_id(), line = NULL, selector_arg = NULL,
-            decided_at = coalesce(t.decided_at, clock_timestamp()), body = CASE t.delivery WHEN ''none'' THEN t.body END
+        SET delivery = ''none'', cancelled_in = pg_current_xact_id(), seq = NULL, selector_arg = NULL,
+            decided_at = coalesce(t.decided_at, clock_timestamp()),
+            body = CASE t.delivery WHEN ''none'' THEN t.body END
         WHERE t.id = message;
 
     RETURN true;
@@ -964,15 +974,18 @@ CREATE OR REPLACE FUNCTION txsvc.declare_topic(topic text, ordered boolean DEFAU
 AS $function$
 BEGIN
     IF (topic COLLATE "C" ~ ''^[!0025|a-zA-Z0-9_-]!007B1,127}$'') IS NOT TRUE THEN
-        RAISE EXCEPTION ''txsvc.declare_topic: topic must have 1 to 127 characters of a-z A-Z 0-9 _ - !0025!0025 |'' USING ERRCODE = ''invalid_parameter_value'';
+        RAISE EXCEPTION ''txsvc.declare_topic: topic must have 1 to 127 characters of a-z A-Z 0-9 _ - !0025!0025 |''
+            USING ERRCODE = ''invalid_parameter_value'';
     ELSIF key_type NOT IN (''long'', ''int'') THEN
-        RAISE EXCEPTION ''txsvc.declare_topic: key_type must be long, int or null'' USING ERRCODE = ''invalid_parameter_value'';
+        RAISE EXCEPTION ''txsvc.declare_topic: key_type must be long, int or null''
+            USING ERRCODE = ''invalid_parameter_value'';
     END IF;
 
     INSERT INTO txsvc.senders (topic) VALUES (topic) ON CONFLICT DO NOTHING;
-    INSERT INTO txsvc.topics (name, ordered, selector, line_seed)
-        VALUES (topic, ordered, coalesce(''!007B"type":"java_hash","key_type":"'' || key_type || ''"}'', ''!007B"type":"hash"}''),
-            txsvc.line_lock(-3750763034362895579, chr(length(topic)) || topic))
+    INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
+        VALUES (topic, ordered,
+            coalesce(''!007B"type":"java_hash","key_type":"'' || key_type || ''"}'', ''!007B"type":"hash"}''),
+            txsvc.key_lock(-3750763034362895579, chr(length(topic)) || topic))
         ON CONFLICT DO NOTHING;
 END $function$;
 ');
@@ -983,13 +996,13 @@ CREATE OR REPLACE FUNCTION txsvc.flush()
  SET enable_seqscan TO 'off'
 AS '
 DECLARE
-    place tid;
+    address tid;
 BEGIN
     PERFORM pg_logical_emit_message(true, ''txsvc'', '''');
     RETURN true;
 EXCEPTION WHEN OTHERS THEN
-    INSERT INTO txsvc.flushes DEFAULT VALUES RETURNING ctid INTO place;
-    DELETE FROM txsvc.flushes WHERE ctid = place;
+    INSERT INTO txsvc.flushes DEFAULT VALUES RETURNING ctid INTO address;
+    DELETE FROM txsvc.flushes WHERE ctid = address;
     RETURN true;
 END ';
 
@@ -998,7 +1011,7 @@ CREATE OR REPLACE FUNCTION txsvc.free_cancelled_id(caller name, message text)
  LANGUAGE plpgsql
 AS '
 BEGIN
-    IF txsvc.swap_cancel_note(message, false) THEN
+    IF txsvc.swap_cancel_marker(message, false) THEN
         PERFORM txsvc.cancel_row(caller, message);
     END IF;
 END ';
@@ -1088,16 +1101,17 @@ CREATE OR REPLACE FUNCTION txsvc.grant_publish(publisher name, topics text[])
  LANGUAGE sql
 AS 'SELECT txsvc.grant_publish($1, NULL, $2)';
 
-CREATE OR REPLACE FUNCTION txsvc.hold_line_by_row(line bigint)
+CREATE OR REPLACE FUNCTION txsvc.hold_key_by_row(key bigint)
  RETURNS boolean
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS '
 BEGIN
-    PERFORM pg_advisory_xact_lock_shared(7819002, 0); -- tells txsvc.take_line in other sessions to look for rows
-    IF txsvc.insert_held_line(line) THEN
+    -- Tells txsvc.lock_key in other sessions to look for rows.
+    PERFORM pg_advisory_xact_lock_shared(7819002, 0);
+    IF txsvc.insert_held_key(key) THEN
         -- One expression takes and releases the lock, so that no cancellation can come in between.
-        IF (CASE WHEN pg_try_advisory_lock(line) THEN NOT pg_advisory_unlock(line) ELSE true END) THEN
+        IF (CASE WHEN pg_try_advisory_lock(key) THEN NOT pg_advisory_unlock(key) ELSE true END) THEN
             RAISE SQLSTATE ''TX015'';
         END IF;
     END IF;
@@ -1106,7 +1120,7 @@ EXCEPTION WHEN SQLSTATE ''TX015'' THEN
     RETURN false;
 END ';
 
-CREATE OR REPLACE FUNCTION txsvc.insert_held_line(wanted bigint)
+CREATE OR REPLACE FUNCTION txsvc.insert_held_key(wanted bigint)
  RETURNS boolean
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
@@ -1114,7 +1128,7 @@ CREATE OR REPLACE FUNCTION txsvc.insert_held_line(wanted bigint)
  SET enable_tidscan TO 'on'
 AS '
 DECLARE
-    setting text := ''txsvc.held_lines_'' || (wanted & 255);
+    setting text := ''txsvc.held_keys_'' || (wanted & 255);
     held    text := coalesce(current_setting(setting, true), '''');
     entry   text := lpad(to_hex(wanted), 17);
     address tid;
@@ -1123,9 +1137,10 @@ BEGIN
         RETURN false;
     END IF;
 
-    INSERT INTO txsvc.held_lines VALUES (wanted, pg_current_xact_id())
-        ON CONFLICT (line) DO UPDATE SET holder = excluded.holder RETURNING ctid INTO address;
-    DELETE FROM txsvc.held_lines WHERE ctid = address;
+    -- The row is deleted at once. Another insert still waits until this transaction ends.
+    INSERT INTO txsvc.held_keys VALUES (wanted, pg_current_xact_id())
+        ON CONFLICT (key) DO UPDATE SET holder = excluded.holder RETURNING ctid INTO address;
+    DELETE FROM txsvc.held_keys WHERE ctid = address;
 
     held := set_config(setting, held || entry, true);
     RETURN true;
@@ -1156,7 +1171,7 @@ BEGIN
     RETURN owner IS NOT DISTINCT FROM tenant;
 END ';
 
-CREATE OR REPLACE FUNCTION txsvc.line_lock(seed bigint, shard_key text)
+CREATE OR REPLACE FUNCTION txsvc.key_lock(seed bigint, shard_key text)
  RETURNS bigint
  LANGUAGE plpgsql
  IMMUTABLE STRICT
@@ -1173,6 +1188,33 @@ BEGIN
         low := (low * 435) & 4294967295;
     END LOOP;
     RETURN (high << 32) | low;
+END ';
+
+CREATE OR REPLACE FUNCTION txsvc.lock_key(key bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+AS '
+DECLARE
+    locked text := coalesce(pg_catalog.current_setting(''txsvc.locked_keys'', true), '''');
+    entry  text := pg_catalog.lpad(pg_catalog.to_hex(key), 17);
+    unused text; -- an assignment costs less than PERFORM
+BEGIN
+    IF pg_catalog.strpos(locked, entry) = 0 THEN
+        IF pg_catalog.octet_length(locked) < 64 * 17 THEN
+            unused := pg_catalog.set_config(''txsvc.locked_keys'', locked || entry, true);
+        ELSIF txsvc.hold_key_by_row(key) THEN
+            RETURN;
+        END IF;
+    END IF;
+
+    unused := pg_catalog.pg_advisory_xact_lock(key);
+
+    -- If any transaction locks keys by rows, wait for this key''s row too; see
+    -- txsvc.hold_key_by_row.
+    IF (CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0)
+            THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END) THEN
+        PERFORM txsvc.insert_held_key(key);
+    END IF;
 END ';
 
 CREATE OR REPLACE FUNCTION txsvc.may_be_lost()
@@ -1197,11 +1239,11 @@ EXCEPTION WHEN insufficient_privilege OR feature_not_supported THEN
     RETURN false;
 END ';
 
-CREATE OR REPLACE FUNCTION txsvc.message_id(origin bytea, place bigint, utc timestamp without time zone)
+CREATE OR REPLACE FUNCTION txsvc.message_id(origin bytea, seq bigint, utc timestamp without time zone)
  RETURNS text
  LANGUAGE sql
  IMMUTABLE
-RETURN upper(encode(((origin || int4send(((place >> 16))::integer)) || SUBSTRING(int8send(((((date_part('epoch'::text, (utc - date_trunc('month'::text, utc))) * (1000)::double precision))::bigint << 16) | (place & (65535)::bigint))) FROM 3)), 'hex'::text));
+RETURN upper(encode(((origin || int4send(((seq >> 16))::integer)) || SUBSTRING(int8send(((((date_part('epoch'::text, (utc - date_trunc('month'::text, utc))) * (1000)::double precision))::bigint << 16) | (seq & (65535)::bigint))) FROM 3)), 'hex'::text));
 
 CREATE OR REPLACE FUNCTION txsvc.pending_since(since timestamp with time zone, in_order boolean[] DEFAULT '{f,t}'::boolean[], parked boolean DEFAULT true)
  RETURNS SETOF txsvc.transactions
@@ -1259,7 +1301,7 @@ AS '
 DECLARE
     at       timestamptz := clock_timestamp();
     admitted record := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id);
-    place    bigint;
+    seq      bigint;
     made     text;
     message  text; -- the id, if it differs from made
     content  bytea;
@@ -1268,27 +1310,33 @@ BEGIN
         PERFORM txsvc.free_cancelled_id(caller, concat(admitted.owner || ''/'', id));
     END IF;
 
+    -- Lock the key first, so that its sequence numbers are in the order of the commits.
     IF admitted.in_order THEN
-        PERFORM txsvc.take_line(txsvc.line_lock(admitted.seed, shard_key));
+        PERFORM txsvc.lock_key(txsvc.key_lock(admitted.seed, shard_key));
     END IF;
-    place := nextval(''txsvc.line'');
-    made := txsvc.message_id(admitted.origin, place, at AT TIME ZONE ''UTC'');
+    seq := nextval(''txsvc.seq'');
+    made := txsvc.message_id(admitted.origin, seq, at AT TIME ZONE ''UTC'');
 
+    -- A chosen id needs a reservation. A retry finds its own, and publishes nothing.
     IF id IS NOT NULL OR admitted.owner IS NOT NULL THEN
         message := concat(admitted.owner || ''/'', coalesce(id, made));
     END IF;
     IF id IS NOT NULL THEN
-        content := substring(sha256(convert_to(
-            jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg)::text, ''UTF8'') || body) FROM 1 FOR 16);
+        content := substring(sha256(
+            convert_to(jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg)::text, ''UTF8'') || body
+        ) FROM 1 FOR 16);
         IF NOT txsvc.reserve(message, made, admitted.owner, topic, shard_key, tag, keys, properties, content, at) THEN
             RETURN id;
         END IF;
     END IF;
 
-    INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
-            tag, keys, properties, traceparent, selector_arg, body, created_at)
-        VALUES (topic, place, made, message, id IS NOT NULL, admitted.in_order, admitted.parent, admitted.owner, shard_key,
-            tag, keys, properties, admitted.trace, selector_arg, body, at);
+    INSERT INTO txsvc.published (
+            topic, seq, uniq_key, id, reserved, ordered, parent, tenant,
+            shard_key, tag, keys, properties, traceparent, selector_arg, body, created_at)
+        VALUES (
+            topic, seq, made, message, id IS NOT NULL, admitted.in_order, admitted.parent, admitted.owner,
+            shard_key, tag, keys, properties, admitted.trace, selector_arg, body, at);
+
     IF admitted.notifies THEN
         PERFORM pg_notify(''txsvc_relay'', '''');
     END IF;
@@ -1345,15 +1393,15 @@ BEGIN
 END $function$;
 ');
 
-CREATE OR REPLACE FUNCTION txsvc.require_new_id(wanted text, place bigint)
+CREATE OR REPLACE FUNCTION txsvc.require_new_id(wanted text, seq bigint)
  RETURNS void
  LANGUAGE plpgsql
  SET enable_seqscan TO 'off'
 AS '
 BEGIN
-    IF place IS NOT NULL THEN
+    IF seq IS NOT NULL THEN
         PERFORM FROM txsvc.published p
-        WHERE p.topic = ANY (ARRAY(SELECT t.name FROM txsvc.topics t ORDER BY t.name)) AND p.n = place
+        WHERE p.topic = ANY (ARRAY(SELECT t.name FROM txsvc.topics t ORDER BY t.name)) AND p.seq = require_new_id.seq
             AND coalesce(p.id, p.uniq_key) = wanted;
     END IF;
     IF NOT FOUND THEN
@@ -1456,8 +1504,10 @@ CREATE OR REPLACE FUNCTION txsvc.revision()
  STABLE
 AS '
 BEGIN
-    RETURN pg_catalog.concat_ws('' '', pg_catalog.date_part(''epoch'', pg_catalog.pg_postmaster_start_time())::bigint,
-        pg_catalog.pg_relation_filenode(''txsvc.line''), (SELECT last_value + is_called::int FROM txsvc.revivals));
+    RETURN pg_catalog.concat_ws('' '',
+        pg_catalog.date_part(''epoch'', pg_catalog.pg_postmaster_start_time())::bigint,
+        pg_catalog.pg_relation_filenode(''txsvc.seq''),
+            (SELECT last_value + is_called::int FROM txsvc.revivals));
 END ';
 
 CREATE OR REPLACE FUNCTION txsvc.save_settings(resets_all boolean, names text[] DEFAULT '{}'::text[])
@@ -1528,20 +1578,24 @@ AS $function$
 DECLARE
     admitted record := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id);
     at       timestamptz := clock_timestamp();
-    place    bigint := nextval(''txsvc.line'');
-    chosen   text := coalesce(id, txsvc.message_id(admitted.origin, place, at AT TIME ZONE ''UTC''));
+    seq      bigint := nextval(''txsvc.seq'');
+    chosen   text := coalesce(id, txsvc.message_id(admitted.origin, seq, at AT TIME ZONE ''UTC''));
     message  text := concat(admitted.owner || ''/'', chosen);
     content  bytea;
-    past     timestamptz := CASE WHEN deliver_at < at THEN greatest(deliver_at, ''0001-01-02Z'') END; -- the API has no earlier times
+    -- The requested time, if it has passed. The API cannot show times before the year 1.
+    past     timestamptz := CASE WHEN deliver_at < at THEN greatest(deliver_at, ''0001-01-02Z'') END;
     outcome  text;
 BEGIN
     IF deliver_at IS NULL OR NOT isfinite(deliver_at) THEN
         RAISE EXCEPTION ''txsvc.schedule: deliver_at must not be null or infinite'' USING ERRCODE = ''TX031'';
-    ELSIF deliver_at > at + interval ''87673 hours'' THEN -- with three leap days, and an hour of daylight saving
-        RAISE EXCEPTION ''txsvc.schedule: deliver_at must be at most ten years from now'' USING ERRCODE = ''TX031'';
+    -- Ten years have up to three leap days, and an hour of daylight saving.
+    ELSIF deliver_at > at + interval ''87673 hours'' THEN
+        RAISE EXCEPTION ''txsvc.schedule: deliver_at must be at most ten years from now''
+            USING ERRCODE = ''TX031'';
     END IF;
     deliver_at := greatest(deliver_at, at);
 
+    -- A generated id is recognized by its beginning, as in txsvc.reserve.
     IF length(id) = 32 THEN
         IF EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, ''hex'')) = left(id, 12))
                 AND NOT EXISTS (SELECT FROM txsvc.transactions t WHERE t.id = message AND t.deliver_at IS NOT NULL) THEN
@@ -1552,18 +1606,23 @@ BEGIN
     -- The time is no part of the content, so a retry keeps the first time. The
     -- first word keeps txsvc.publish from taking the row for its own message.
     content := substring(sha256(convert_to(
-        jsonb_build_array(''schedule'', topic, shard_key, tag, keys, properties, selector_arg)::text, ''UTF8'') || body) FROM 1 FOR 16);
+        jsonb_build_array(''schedule'', topic, shard_key, tag, keys, properties, selector_arg)::text, ''UTF8'')
+            || body) FROM 1 FOR 16);
 
     IF id IS NOT NULL THEN
         PERFORM txsvc.free_cancelled_id(caller, message);
     END IF;
 
-    INSERT INTO txsvc.transactions (id, kind, state, delivery, tenant, topic, shard_key, tag, keys, properties, fingerprint,
+    INSERT INTO txsvc.transactions (
+            id, kind, state, delivery, tenant, topic, shard_key,
+            tag, keys, properties, fingerprint,
             broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
-            created_at, deliver_at, requested_at, line, parent, traceparent, selector_arg, body)
-        VALUES (message, ''txsvc.publish'', ''committed'', ''scheduled'', admitted.owner, topic, shard_key, coalesce(tag, ''''), keys, properties, content,
+            created_at, deliver_at, requested_at, seq, parent, traceparent, selector_arg, body)
+        VALUES (
+            message, ''txsvc.publish'', ''committed'', ''scheduled'', admitted.owner, topic, shard_key,
+            coalesce(tag, ''''), keys, properties, content,
             '''', -1, '''', '''', '''', -1, -1, true,
-            at, deliver_at, past, place, admitted.parent, admitted.trace, selector_arg, body)
+            at, deliver_at, past, seq, admitted.parent, admitted.trace, selector_arg, body)
         ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
 
     -- txsvc.reserve tells a retry from another message, and takes over a row whose id is free.
@@ -1579,7 +1638,9 @@ BEGIN
             END IF;
             RETURN chosen;
         END IF;
-        UPDATE txsvc.transactions t SET delivery = ''scheduled'', decided_at = NULL, deliver_at = deliver_at, requested_at = past, line = place,
+
+        UPDATE txsvc.transactions t
+            SET delivery = ''scheduled'', decided_at = NULL, deliver_at = deliver_at, requested_at = past, seq = seq,
                 parent = admitted.parent, traceparent = admitted.trace, selector_arg = selector_arg, body = body
             WHERE t.id = message;
     END IF;
@@ -1587,7 +1648,8 @@ BEGIN
     IF past < at - interval ''10 minutes'' THEN
         RAISE WARNING ''txsvc.schedule: deliver_at is more than ten minutes in the past, so the message is sent now''
             USING ERRCODE = ''01TX2'', DETAIL = format(''The time is !0025s.'', past),
-                HINT = format(''A time without a zone is read in the time zone !0025s. Pass an interval, or a time with its zone.'', current_setting(''TimeZone''));
+                HINT = format(''A time without a zone is read in the time zone !0025s. Pass an interval, or a time with its zone.'',
+                current_setting(''TimeZone''));
     END IF;
 
     -- An idle service finds later messages in time by itself.
@@ -1609,11 +1671,11 @@ CREATE OR REPLACE FUNCTION txsvc.sending_topics()
 AS '
 BEGIN
     RETURN QUERY WITH RECURSIVE newest AS (
-            (SELECT s.topic, s.until, s.places IS NOT NULL AS busy FROM txsvc.sending s
+            (SELECT s.topic, s.until, s.seqs IS NOT NULL AS busy FROM txsvc.sending s
                 ORDER BY s.topic DESC, s.batch DESC LIMIT 1)
         UNION ALL
             SELECT next.* FROM newest n, LATERAL (
-                SELECT s.topic, s.until, s.places IS NOT NULL FROM txsvc.sending s WHERE s.topic < n.topic
+                SELECT s.topic, s.until, s.seqs IS NOT NULL FROM txsvc.sending s WHERE s.topic < n.topic
                 ORDER BY s.topic DESC, s.batch DESC LIMIT 1) AS next)
         SELECT n.topic, CASE WHEN n.busy THEN n.until END FROM newest n;
 END ';
@@ -1630,44 +1692,23 @@ BEGIN
     RETURN NEW;
 END ';
 
-CREATE OR REPLACE FUNCTION txsvc.swap_cancel_note(message text, noted boolean)
+CREATE OR REPLACE FUNCTION txsvc.swap_cancel_marker(message text, marked boolean)
  RETURNS boolean
  LANGUAGE plpgsql
 AS '
 DECLARE
-    hash      bigint := hashtextextended(message COLLATE "C", 0);
-    setting   text := ''txsvc.cancelled_'' || (hash & 63)::text;
-    note      text := ''<'' || to_hex(hash) || ''>'';
-    notes     text := coalesce(current_setting(setting, true), '''');
-    was_noted boolean := strpos(notes, note) > 0;
+    hash       bigint := hashtextextended(message COLLATE "C", 0);
+    setting    text := ''txsvc.cancelled_'' || (hash & 63)::text;
+    marker     text := ''<'' || to_hex(hash) || ''>'';
+    markers    text := coalesce(current_setting(setting, true), '''');
+    was_marked boolean := strpos(markers, marker) > 0;
 BEGIN
-    IF noted <> was_noted THEN
-        PERFORM set_config(setting, CASE WHEN noted THEN notes || note ELSE replace(notes, note, '''') END, true);
+    IF marked <> was_marked THEN
+        PERFORM set_config(setting, CASE WHEN marked THEN markers || marker
+            ELSE replace(markers, marker, '''') END, true);
     END IF;
 
-    RETURN was_noted;
-END ';
-
-CREATE OR REPLACE FUNCTION txsvc.take_line(line bigint)
- RETURNS void
- LANGUAGE plpgsql
-AS '
-DECLARE
-    locked text := coalesce(pg_catalog.current_setting(''txsvc.locked_lines'', true), '''');
-    entry  text := pg_catalog.lpad(pg_catalog.to_hex(line), 17);
-    unused text; -- an assignment costs less than PERFORM
-BEGIN
-    IF pg_catalog.strpos(locked, entry) = 0 THEN
-        IF pg_catalog.octet_length(locked) < 64 * 17 THEN
-            unused := pg_catalog.set_config(''txsvc.locked_lines'', locked || entry, true);
-        ELSIF txsvc.hold_line_by_row(line) THEN
-            RETURN;
-        END IF;
-    END IF;
-    unused := pg_catalog.pg_advisory_xact_lock(line);
-    IF (CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0) THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END) THEN
-        PERFORM txsvc.insert_held_line(line);
-    END IF;
+    RETURN was_marked;
 END ';
 
 CREATE OR REPLACE FUNCTION txsvc.trim_history()
@@ -1685,27 +1726,27 @@ BEGIN
     RETURN NULL;
 END ';
 
-CREATE OR REPLACE FUNCTION txsvc.try_lines(lines bigint[])
+CREATE OR REPLACE FUNCTION txsvc.try_lock_keys(keys bigint[])
  RETURNS bigint[]
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET lock_timeout TO '1'
 AS '
 DECLARE
-    busy bigint[] := ARRAY(SELECT l FROM unnest(lines) AS l WHERE NOT pg_try_advisory_xact_lock(l));
-    line bigint;
+    busy bigint[] := ARRAY(SELECT k FROM unnest(keys) AS k WHERE NOT pg_try_advisory_xact_lock(k));
+    key  bigint;
 BEGIN
-    -- Usually no transaction holds lines by rows; see txsvc.hold_line_by_row.
+    -- Usually no transaction locks keys by rows; see txsvc.hold_key_by_row.
     IF (CASE WHEN pg_try_advisory_lock(7819002, 0) THEN pg_advisory_unlock(7819002, 0) ELSE false END) THEN
         RETURN busy;
     END IF;
 
-    FOREACH line IN ARRAY lines LOOP
-        CONTINUE WHEN line = ANY (busy);
+    FOREACH key IN ARRAY keys LOOP
+        CONTINUE WHEN key = ANY (busy);
         BEGIN
-            PERFORM txsvc.insert_held_line(line);
+            PERFORM txsvc.insert_held_key(key);
         EXCEPTION WHEN lock_not_available THEN
-            busy := busy || line;
+            busy := busy || key;
         END;
     END LOOP;
 
@@ -1762,7 +1803,7 @@ CREATE VIEW txsvc.current AS
     last_error,
     outbox,
     ordered,
-    line,
+    seq AS line,
     abandoned,
     fenced,
     tenant
@@ -1834,7 +1875,7 @@ CREATE TRIGGER skip_known_sender BEFORE INSERT ON txsvc.senders
     FOR EACH ROW EXECUTE FUNCTION txsvc.skip_known_sender();
 
 CREATE TRIGGER count_revival AFTER UPDATE OF delivery, lease_until, deliver_at ON txsvc.transactions
-    FOR EACH ROW WHEN (new.delivery = 'pending'::text AND (old.delivery <> 'pending'::text AND new.line = old.line OR new.lease_until < (clock_timestamp() - '00:00:03'::interval)) OR new.deliver_at < old.deliver_at) EXECUTE FUNCTION txsvc.count_revival();
+    FOR EACH ROW WHEN (new.delivery = 'pending'::text AND (old.delivery <> 'pending'::text AND new.seq = old.seq OR new.lease_until < (clock_timestamp() - '00:00:03'::interval)) OR new.deliver_at < old.deliver_at) EXECUTE FUNCTION txsvc.count_revival();
 
 --
 -- Privileges
@@ -1874,7 +1915,7 @@ REVOKE EXECUTE ON FUNCTION txsvc.grant_publish(name, text[]) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.is_own_message(name, text, text) FROM PUBLIC;
 
-REVOKE EXECUTE ON FUNCTION txsvc.line_lock(bigint, text) FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION txsvc.key_lock(bigint, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text) FROM PUBLIC;
 
@@ -1888,7 +1929,7 @@ REVOKE EXECUTE ON FUNCTION txsvc.reserve(text, text, text, text, text, text, tex
 
 REVOKE EXECUTE ON FUNCTION txsvc.restrict_service(name) FROM PUBLIC;
 
-REVOKE EXECUTE ON FUNCTION txsvc.swap_cancel_note(text, boolean) FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION txsvc.swap_cancel_marker(text, boolean) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.was_bound(name) FROM PUBLIC;
 
@@ -1911,6 +1952,6 @@ END';
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143,144]), true;
+    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143,144,145,146]), true;
 
 RESET check_function_bodies;

@@ -158,10 +158,10 @@ func strayMoves(ctx context.Context, db *sql.DB) ([]string, error) {
 }
 
 var createdNamePattern = regexp.MustCompile(`(?i)\bCREATE (?:OR REPLACE )?(?:UNLOGGED )?` +
-	`(?:TABLE|SEQUENCE|VIEW|FUNCTION|PROCEDURE|TYPE|DOMAIN) (?:IF NOT EXISTS )?txsvc\.(\w+)`)
+	`(?:TABLE|SEQUENCE|VIEW|FUNCTION|PROCEDURE|TYPE|DOMAIN) (?:IF NOT EXISTS )?txsvc\.(\w+)|\bRENAME TO (\w+)`)
 
-// ownNames returns the names of all objects that migrations create in the
-// service's schema.
+// ownNames returns the names of all objects that migrations create or rename in
+// the service's schema.
 var ownNames = sync.OnceValues(func() ([]string, error) {
 	var names []string
 	for _, set := range []Set{Core, Example} {
@@ -175,7 +175,7 @@ var ownNames = sync.OnceValues(func() ([]string, error) {
 
 		text, err := files.ReadFile(path)
 		for _, m := range createdNamePattern.FindAllSubmatch(text, -1) {
-			names = append(names, string(m[1]))
+			names = append(names, string(m[1])+string(m[2]))
 		}
 		return err
 	})

@@ -26,12 +26,12 @@ import (
 // for which it waited. There, the session takes the lock before BEGIN.
 
 // lockKeysBefore is like rows.LockKeys, but the session holds the lock beyond
-// the end of this short transaction. txsvc.take_line also waits for a
+// the end of this short transaction. txsvc.lock_key also waits for a
 // transaction that has so many keys that it holds this one without the lock.
 const lockKeysBefore = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = %d;
-	SELECT pg_advisory_lock(line), txsvc.take_line(line) FROM unnest('{%s}'::bigint[]) AS line; COMMIT`
+	SELECT pg_advisory_lock(key), txsvc.lock_key(key) FROM unnest('{%s}'::bigint[]) AS key; COMMIT`
 
-// maxSessionLocks is the number of advisory locks that txsvc.take_line allows a
+// maxSessionLocks is the number of advisory locks that txsvc.lock_key allows a
 // transaction, too.
 const maxSessionLocks = 64
 

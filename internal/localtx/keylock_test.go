@@ -71,7 +71,7 @@ func TestKeysAreInTheOrderOfCommits(t *testing.T) {
 	}
 	wg.Wait()
 
-	inverted := e.Count(`(SELECT (result->>'n')::int - lag((result->>'n')::int) OVER (PARTITION BY shard_key ORDER BY line) AS step
+	inverted := e.Count(`(SELECT (result->>'n')::int - lag((result->>'n')::int) OVER (PARTITION BY shard_key ORDER BY seq) AS step
 		FROM txsvc.transactions) AS steps WHERE step <> 1`)
 	if inverted > 0 {
 		t.Errorf("%d of 300 transactions are out of order in their key", inverted)
@@ -122,7 +122,7 @@ func TestKeyLocksAtHigherIsolation(t *testing.T) {
 			if got := runs.Load(); got != 60 {
 				t.Errorf("60 transactions were run %d times", got)
 			}
-			if n := e.Count(`(SELECT (result->>'n')::int - lag((result->>'n')::int) OVER (ORDER BY line) AS step
+			if n := e.Count(`(SELECT (result->>'n')::int - lag((result->>'n')::int) OVER (ORDER BY seq) AS step
 				FROM txsvc.transactions WHERE state = 'committed') AS steps WHERE step <> 1`); n > 0 {
 				t.Errorf("%d are out of order in their key", n)
 			}
@@ -224,11 +224,11 @@ func TestHeadIsFoundWithOnePlan(t *testing.T) {
 	commit("early-")
 
 	e.Exec(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
-			commit_log_offset, queue_offset, created_at, decided_at, lease_until, ordered, line)
+			commit_log_offset, queue_offset, created_at, decided_at, lease_until, ordered, seq)
 		SELECT 'old-' || n, kind, state, delivery, 'old-' || n, topic, tag, broker, queue_id, selector, reason, n, 1, 1, created_at, decided_at, lease_until, true, -n
 		FROM txsvc.transactions, generate_series(1, $1::int) AS n WHERE id = 'early-0'`, backlog)
-	e.Exec(`INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
-		SELECT topic, -line, id, false, true, shard_key, '', created_at FROM txsvc.transactions WHERE line < 0`)
+	e.Exec(`INSERT INTO txsvc.published (topic, seq, uniq_key, reserved, ordered, shard_key, body, created_at)
+		SELECT topic, -seq, id, false, true, shard_key, '', created_at FROM txsvc.transactions WHERE seq < 0`)
 
 	sessions := func() (planned, read int) {
 		for _, conn := range append(e.Pool.AcquireAllIdle(t.Context()), e.Side.AcquireAllIdle(t.Context())...) {
@@ -326,7 +326,7 @@ func TestOrderedRowReplacesAFence(t *testing.T) {
 	e.Decide(fenced)
 
 	o := e.Commit(ordered("counted", "a1", "a"), pgtest.Outbox(ordered("counted", "a2", "a")))
-	if !o[0].Head || e.Count(`txsvc.transactions WHERE ordered AND line IS NOT NULL`) != 2 {
+	if !o[0].Head || e.Count(`txsvc.transactions WHERE ordered AND seq IS NOT NULL`) != 2 {
 		t.Errorf("head %t, want the row to have a sequence number", o[0].Head)
 	}
 	if e.Count(`txsvc.transactions WHERE outbox`) != 1 {
@@ -340,10 +340,10 @@ func TestHeadBesidePublishedMessages(t *testing.T) {
 
 	e := counting(t)
 	publish := func(key string, seq int64) {
-		e.Exec(`INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
+		e.Exec(`INSERT INTO txsvc.published (topic, seq, uniq_key, reserved, ordered, shard_key, body, created_at)
 			VALUES ('topic-counted', $2, $1, false, true, $1, '', now())`, key, seq)
 	}
-	publish("earlier", pgtest.Value[int64](e, `SELECT nextval('txsvc.line')`))
+	publish("earlier", pgtest.Value[int64](e, `SELECT nextval('txsvc.seq')`))
 	publish("later", 1<<40)
 
 	for key, want := range map[string]bool{"earlier": false, "later": true} {

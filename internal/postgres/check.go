@@ -27,7 +27,7 @@ var (
 // queryTables reads no rows, but its FOR UPDATE fails without write permission
 // or on a read-only server. It names the newest function and tables of the
 // schema, so it also fails if a migration is missing.
-const queryTables = `SELECT line, fingerprint, path FROM txsvc.transactions
+const queryTables = `SELECT seq, fingerprint, path FROM txsvc.transactions
 	WHERE 'txsvc.refuse_missing_result()'::regprocedure IS NOT NULL AND 'txsvc.audit'::regclass IS NOT NULL
 		AND 'txsvc.tenants'::regclass IS NOT NULL AND 'txsvc.prepared_holds'::regclass IS NOT NULL
 		AND 'txsvc.publish_as'::regproc IS NOT NULL AND 'txsvc.flush'::regproc IS NOT NULL

@@ -69,7 +69,7 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 			}
 
 			e.Exec(`INSERT INTO txsvc.producers (prefix, format, seen_at, visible_before, passed_before,
-				exceptions, settled_before, ceiling)
+				exceptions, ended_before, ceiling)
 				SELECT $1, 2, now() - interval '1 min', at - interval '30 ms', at - interval '10 ms',
 					ARRAY[at - interval '30 ms'], at, at + interval '2 s'
 				FROM (SELECT max(created_at) AS at FROM txsvc.transactions) AS m`, prefix)

@@ -16,7 +16,7 @@ const FewTopics = 16
 // searches begin at the front. Nobody may change a value that a DB has.
 type Floors struct {
 	// Published has, by topic, a sequence number in txsvc.published. Statements ignore it
-	// unless the server and the sequence txsvc.line still have this Origin.
+	// unless the server and the sequence txsvc.seq still have this Origin.
 	Published map[string]int64
 	Origin    string
 	// Common is the floor of the topics that had no waiting message.

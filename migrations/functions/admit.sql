@@ -26,7 +26,7 @@ BEGIN
             USING ERRCODE = 'insufficient_privilege';
     END IF;
 
-    SELECT t.ordered, t.asleep, t.proxied, t.line_seed, t.origin, EXISTS (SELECT FROM txsvc.publishers),
+    SELECT t.ordered, t.asleep, t.proxied, t.key_seed, t.origin, EXISTS (SELECT FROM txsvc.publishers),
             split_part(split_part(t.selector, '{"type":"java_hash","key_type":"', 2), '"', 1)
         INTO in_order, notifies, proxied, seed, origin, binds, numbers
         FROM txsvc.topics t

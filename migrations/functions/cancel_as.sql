@@ -42,7 +42,7 @@ BEGIN
         -- transaction. Its marker still frees the id for this transaction; see
         -- txsvc.free_cancelled_id.
         IF message.delivery = 'none' THEN
-            PERFORM txsvc.swap_cancel_note(message.id, true);
+            PERFORM txsvc.swap_cancel_marker(message.id, true);
             RETURN true;
         END IF;
 

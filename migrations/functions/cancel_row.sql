@@ -33,7 +33,7 @@ BEGIN
     END IF;
 
     UPDATE txsvc.transactions t
-        SET delivery = 'none', cancelled_in = pg_current_xact_id(), line = NULL, selector_arg = NULL,
+        SET delivery = 'none', cancelled_in = pg_current_xact_id(), seq = NULL, selector_arg = NULL,
             decided_at = coalesce(t.decided_at, clock_timestamp()),
             body = CASE t.delivery WHEN 'none' THEN t.body END
         WHERE t.id = message;

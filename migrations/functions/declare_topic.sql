@@ -16,10 +16,10 @@ BEGIN
     END IF;
 
     INSERT INTO txsvc.senders (topic) VALUES (topic) ON CONFLICT DO NOTHING;
-    INSERT INTO txsvc.topics (name, ordered, selector, line_seed)
+    INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
         VALUES (topic, ordered,
             coalesce('{"type":"java_hash","key_type":"' || key_type || '"}', '{"type":"hash"}'),
-            txsvc.line_lock(-3750763034362895579, chr(length(topic)) || topic))
+            txsvc.key_lock(-3750763034362895579, chr(length(topic)) || topic))
         ON CONFLICT DO NOTHING;
 END $$;
 

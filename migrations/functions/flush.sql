@@ -10,12 +10,12 @@ LANGUAGE plpgsql
 SET enable_seqscan = off
 AS $$
 DECLARE
-    place tid;
+    address tid;
 BEGIN
     PERFORM pg_logical_emit_message(true, 'txsvc', '');
     RETURN true;
 EXCEPTION WHEN OTHERS THEN
-    INSERT INTO txsvc.flushes DEFAULT VALUES RETURNING ctid INTO place;
-    DELETE FROM txsvc.flushes WHERE ctid = place;
+    INSERT INTO txsvc.flushes DEFAULT VALUES RETURNING ctid INTO address;
+    DELETE FROM txsvc.flushes WHERE ctid = address;
     RETURN true;
 END $$;

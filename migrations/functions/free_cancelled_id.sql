@@ -7,7 +7,7 @@
 CREATE FUNCTION txsvc.free_cancelled_id(caller name, message text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    IF txsvc.swap_cancel_note(message, false) THEN
+    IF txsvc.swap_cancel_marker(message, false) THEN
         PERFORM txsvc.cancel_row(caller, message);
     END IF;
 END $$;

@@ -15,7 +15,7 @@ AS $$
 DECLARE
     at       timestamptz := clock_timestamp();
     admitted record := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id);
-    place    bigint;
+    seq      bigint;
     made     text;
     message  text; -- the id, if it differs from made
     content  bytea;
@@ -26,10 +26,10 @@ BEGIN
 
     -- Lock the key first, so that its sequence numbers are in the order of the commits.
     IF admitted.in_order THEN
-        PERFORM txsvc.take_line(txsvc.line_lock(admitted.seed, shard_key));
+        PERFORM txsvc.lock_key(txsvc.key_lock(admitted.seed, shard_key));
     END IF;
-    place := nextval('txsvc.line');
-    made := txsvc.message_id(admitted.origin, place, at AT TIME ZONE 'UTC');
+    seq := nextval('txsvc.seq');
+    made := txsvc.message_id(admitted.origin, seq, at AT TIME ZONE 'UTC');
 
     -- A chosen id needs a reservation. A retry finds its own, and publishes nothing.
     IF id IS NOT NULL OR admitted.owner IS NOT NULL THEN
@@ -45,10 +45,10 @@ BEGIN
     END IF;
 
     INSERT INTO txsvc.published (
-            topic, n, uniq_key, id, reserved, ordered, parent, tenant,
+            topic, seq, uniq_key, id, reserved, ordered, parent, tenant,
             shard_key, tag, keys, properties, traceparent, selector_arg, body, created_at)
         VALUES (
-            topic, place, made, message, id IS NOT NULL, admitted.in_order, admitted.parent, admitted.owner,
+            topic, seq, made, message, id IS NOT NULL, admitted.in_order, admitted.parent, admitted.owner,
             shard_key, tag, keys, properties, admitted.trace, selector_arg, body, at);
 
     IF admitted.notifies THEN

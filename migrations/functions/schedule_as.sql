@@ -17,8 +17,8 @@ AS $$
 DECLARE
     admitted record := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id);
     at       timestamptz := clock_timestamp();
-    place    bigint := nextval('txsvc.line');
-    chosen   text := coalesce(id, txsvc.message_id(admitted.origin, place, at AT TIME ZONE 'UTC'));
+    seq      bigint := nextval('txsvc.seq');
+    chosen   text := coalesce(id, txsvc.message_id(admitted.origin, seq, at AT TIME ZONE 'UTC'));
     message  text := concat(admitted.owner || '/', chosen);
     content  bytea;
     -- The requested time, if it has passed. The API cannot show times before the year 1.
@@ -56,12 +56,12 @@ BEGIN
             id, kind, state, delivery, tenant, topic, shard_key,
             tag, keys, properties, fingerprint,
             broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
-            created_at, deliver_at, requested_at, line, parent, traceparent, selector_arg, body)
+            created_at, deliver_at, requested_at, seq, parent, traceparent, selector_arg, body)
         VALUES (
             message, 'txsvc.publish', 'committed', 'scheduled', admitted.owner, topic, shard_key,
             coalesce(tag, ''), keys, properties, content,
             '', -1, '', '', '', -1, -1, true,
-            at, deliver_at, past, place, admitted.parent, admitted.trace, selector_arg, body)
+            at, deliver_at, past, seq, admitted.parent, admitted.trace, selector_arg, body)
         ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
 
     -- txsvc.reserve tells a retry from another message, and takes over a row whose id is free.
@@ -79,7 +79,7 @@ BEGIN
         END IF;
 
         UPDATE txsvc.transactions t
-            SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, requested_at = past, line = place,
+            SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, requested_at = past, seq = seq,
                 parent = admitted.parent, traceparent = admitted.trace, selector_arg = selector_arg, body = body
             WHERE t.id = message;
     END IF;

@@ -11,11 +11,11 @@ SET jit = off
 AS $$
 BEGIN
     RETURN QUERY WITH RECURSIVE newest AS (
-            (SELECT s.topic, s.until, s.places IS NOT NULL AS busy FROM txsvc.sending s
+            (SELECT s.topic, s.until, s.seqs IS NOT NULL AS busy FROM txsvc.sending s
                 ORDER BY s.topic DESC, s.batch DESC LIMIT 1)
         UNION ALL
             SELECT next.* FROM newest n, LATERAL (
-                SELECT s.topic, s.until, s.places IS NOT NULL FROM txsvc.sending s WHERE s.topic < n.topic
+                SELECT s.topic, s.until, s.seqs IS NOT NULL FROM txsvc.sending s WHERE s.topic < n.topic
                 ORDER BY s.topic DESC, s.batch DESC LIMIT 1) AS next)
         SELECT n.topic, CASE WHEN n.busy THEN n.until END FROM newest n;
 END $$;

@@ -214,8 +214,8 @@ func (w *offerer) offerSettings(proxied bool) {
 
 	// Earlier releases stored such rows.
 	_, err := w.DB.Exec(w.T.Context(), `INSERT INTO txsvc.published
-		(topic, n, uniq_key, reserved, ordered, parent, shard_key, traceparent, body, created_at)
-		VALUES ($1, nextval('txsvc.line'), $2, false, true, chr(1), 'settings', chr(2), 'x', now())`,
+		(topic, seq, uniq_key, reserved, ordered, parent, shard_key, traceparent, body, created_at)
+		VALUES ($1, nextval('txsvc.seq'), $2, false, true, chr(1), 'settings', chr(2), 'x', now())`,
 		w.Topic, remoting.UniqKey())
 	if err != nil {
 		w.T.Fatal(err)

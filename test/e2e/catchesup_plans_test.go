@@ -35,10 +35,10 @@ kinds:
 // second row is ordered.
 const insertOutboxRows = `INSERT INTO txsvc.transactions (id, kind, state, delivery, topic, broker, shard_key, tag,
 		queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, body, created_at, decided_at, lease_until,
-		delivered_at, outbox, ordered, line)
+		delivered_at, outbox, ordered, seq)
 	SELECT gen_random_uuid(), 'outbox', 'committed', '%[3]s', '%[1]s', '%[2]s', '%[2]s-' || n %% 4, '',
 		0, '', '', upper(md5(random()::text)), -1, -1, 'x', at, at, CASE '%[3]s' WHEN 'pending' THEN at END,
-		CASE '%[3]s' WHEN 'delivered' THEN at END, true, n %% 2 = 0, CASE n %% 2 WHEN 0 THEN nextval('txsvc.line') END
+		CASE '%[3]s' WHEN 'delivered' THEN at END, true, n %% 2 = 0, CASE n %% 2 WHEN 0 THEN nextval('txsvc.seq') END
 	FROM generate_series(1, %[4]d) AS n, LATERAL (SELECT now() - interval '2 hours' + n * interval '1 ms') AS t (at)`
 
 // vacuumedUnderTraffic gives the statistics of a vacuum that has found few rows in
@@ -116,7 +116,7 @@ func newPlannedEnv(t *testing.T, version string) *servicetest.Env {
 
 	e.Exec(`CREATE EXTENSION pg_stat_statements; UPDATE txsvc.retention SET next_at = now() + interval '30 minutes'`)
 	e.Exec(fmt.Sprintf(insertOutboxRows, e.Topic, "gone", "delivered", 2000))
-	e.Exec(fmt.Sprintf(`INSERT INTO txsvc.topics (name, ordered, selector, line_seed)
+	e.Exec(fmt.Sprintf(`INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
 		VALUES ('%s', true, 'hash', %d), ('other', true, 'hash', 0)`, e.Topic, rows.KeySeed(e.Topic)))
 
 	return e
@@ -135,9 +135,9 @@ func addBacklog(e *servicetest.Env, n int) {
 const (
 	insertShortLived = `INSERT INTO txsvc.transactions (id, kind, state, delivery, topic, broker, shard_key, tag,
 			queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, created_at, decided_at, lease_until,
-			deliver_at, outbox, ordered, line)
+			deliver_at, outbox, ordered, seq)
 		SELECT gen_random_uuid(), 'short', 'committed', delivery, '%[1]s', 'broker-a', key, '',
-			0, '', '', '', -1, -1, at, at, at, at, outbox, ordered, nextval('txsvc.line')
+			0, '', '', '', -1, -1, at, at, at, at, outbox, ordered, nextval('txsvc.seq')
 		FROM generate_series(1, %[2]d) AS n, LATERAL (SELECT now() - interval '3 hours' + n * interval '1 ms') AS t (at),
 			(VALUES ('half', 'pending', false, false), ('outbox', 'pending', true, false),
 				('ordered', 'pending', false, true), ('line', 'pending', true, true),

@@ -85,7 +85,7 @@ func TestDoctor(t *testing.T) {
 func TestDoctorFindsUnsentMessages(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
-	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, line_seed)
+	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
 		VALUES ('old', false, 'hash', 0), ('new', false, 'hash', 0);
 		SELECT txsvc.publish(name, 'k', 'body') FROM txsvc.topics;
 		UPDATE txsvc.published SET created_at = now() - interval '1 hour' WHERE topic = 'old'`)

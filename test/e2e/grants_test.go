@@ -76,7 +76,7 @@ func TestPublishersOfOneDatabase(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 
-	const topic = `insert into txsvc.topics (name, ordered, selector, line_seed) values ('t', false, 'hash', 0)`
+	const topic = `insert into txsvc.topics (name, ordered, selector, key_seed) values ('t', false, 'hash', 0)`
 	execIn(t, staging, topic)
 	live.Exec(topic)
 	publish := `set role ` + role + `; select txsvc.publish('t', 'k', 'x')`
@@ -157,7 +157,7 @@ func testGrants(t *testing.T, admin string) {
 		wantDenied(t, as(service), statement)
 	}
 
-	execIn(t, as(owner), `insert into txsvc.topics (name, ordered, selector, line_seed) values ('early', true, 'hash', 0)`)
+	execIn(t, as(owner), `insert into txsvc.topics (name, ordered, selector, key_seed) values ('early', true, 'hash', 0)`)
 	execIn(t, as(publisher), `begin; select txsvc.publish('early', 'k', 'x'); rollback`)
 
 	exec(`create table public.orders (id text primary key, n int)`)

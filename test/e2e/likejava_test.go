@@ -178,7 +178,7 @@ func TestFindByKey(t *testing.T) {
 		SELECT txsvc.publish('unserved', 'k', 'x', id => id, ` + labels + `) FROM unnest('{NULL,chosen}'::text[]) AS id;
 		SELECT txsvc.publish('unserved', 'k', 'x'), txsvc.schedule('unserved', 'k', 'x', interval '1 day', ` + labels + `)`)
 
-	if got := e.Value(`SELECT line_seed FROM txsvc.topics WHERE name = 'unserved'`); int64(got) != rows.KeySeed("unserved") {
+	if got := e.Value(`SELECT key_seed FROM txsvc.topics WHERE name = 'unserved'`); int64(got) != rows.KeySeed("unserved") {
 		t.Errorf("got the seed %d, want that of the service", got)
 	}
 

@@ -120,7 +120,7 @@ func TestUnreadableMessages(t *testing.T) {
 	s.AwaitDegraded("parked", "parked")
 
 	e.Exec(fmt.Sprintf(`ALTER TABLE txsvc.senders ADD CONSTRAINT broken
-		CHECK (topic <> '%s' OR places IS NULL) NOT VALID`, other))
+		CHECK (topic <> '%s' OR seqs IS NULL) NOT VALID`, other))
 	e.Exec(fmt.Sprintf(`SELECT txsvc.publish('%s', 'k', 'x', id => 'stalled'),
 		txsvc.publish('%s', 'k', 'x', id => 'beside')`, other, e.Topic))
 	s.AwaitDelivery("beside")

@@ -46,10 +46,10 @@ func TestOnCall(t *testing.T) {
 	if _, err := e.DB.Exec(t.Context(), `INSERT INTO txsvc.transactions
 		(id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason,
 			uniq_key, commit_log_offset, queue_offset, body, created_at, decided_at,
-			lease_until, last_error, outbox, ordered, line)
+			lease_until, last_error, outbox, ordered, seq)
 		VALUES ('head', 'outbox', 'committed', 'pending', 'k', $1, '', 'broker-a', $2, '', '',
 			upper(md5($1)), -1, -1, '{}', now(), now(),
-			'infinity', 'too large', true, true, nextval('txsvc.line'))`, e.Topic, first.Queue.ID); err != nil {
+			'infinity', 'too large', true, true, nextval('txsvc.seq'))`, e.Topic, first.Queue.ID); err != nil {
 		t.Fatal(err)
 	}
 

@@ -28,7 +28,7 @@ func TestOnceWhenReplicasShareBacklog(t *testing.T) {
 	_, err := e.DB.Exec(t.Context(), `INSERT INTO txsvc.transactions
 		(id, kind, state, delivery, shard_key, topic, tag, broker, queue_id,
 			selector, reason, uniq_key, commit_log_offset, queue_offset, body, result,
-			created_at, decided_at, lease_until, outbox, ordered, line)
+			created_at, decided_at, lease_until, outbox, ordered, seq)
 		SELECT 'row-' || n, 'k', 'committed', 'pending', 'key-' || n % 50, $2, '', 'broker-a', n % 50 % 4, '', '',
 			upper(md5(n::text)), -1, -1, '{}', json_build_object('n', n), now(), now(), now(), true,
 			n % 50 < 10, CASE WHEN n % 50 < 10 THEN n END

@@ -128,7 +128,7 @@ func TestVerifyPublish(t *testing.T) {
 	}
 
 	if _, err := e.DB.Exec(t.Context(), `CREATE FUNCTION lose() RETURNS trigger LANGUAGE plpgsql
-		AS 'BEGIN RETURN CASE WHEN NEW.n % 30 > 0 THEN NEW END; END';
+		AS 'BEGIN RETURN CASE WHEN NEW.seq % 30 > 0 THEN NEW END; END';
 		CREATE TRIGGER lose BEFORE INSERT ON txsvc.published FOR EACH ROW EXECUTE FUNCTION lose();
 		CREATE FUNCTION misroute() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.queue_id := 99; RETURN NEW; END';
 		CREATE TRIGGER misroute BEFORE INSERT ON txsvc.transactions FOR EACH ROW EXECUTE FUNCTION misroute()`); err != nil {
@@ -162,7 +162,7 @@ func TestPublishManyInDoubt(t *testing.T) {
 	e.Exec(fmt.Sprintf(publish, servicetest.CreateNumbers, e.Topic, "key-", inDoubt))
 	e.Exec(`UPDATE txsvc.senders SET sender = 'dead', until = now(),
 		brokers = '{broker-a}', queues = '{0}', selectors = '{hash}', reasons = '{""}',
-		(places, routes) = (SELECT array_agg(n ORDER BY n), array_agg(1) FROM txsvc.published)`)
+		(seqs, routes) = (SELECT array_agg(seq ORDER BY seq), array_agg(1) FROM txsvc.published)`)
 
 	stack.Broker(0).Kill()
 	if err := stack.Broker(0).Start(t.Context()); err != nil {

@@ -39,7 +39,7 @@ func TestPublishBeforeTopic(t *testing.T) {
 	e.Exec(`WITH gone AS (DELETE FROM txsvc.published RETURNING *)
 		UPDATE txsvc.transactions t SET lease_until = 'infinity',
 		last_error = 'the selector chooses no queue: topic does not exist',
-			ordered = true, line = gone.n, body = gone.body FROM gone WHERE t.id = gone.id`)
+			ordered = true, seq = gone.seq, body = gone.body FROM gone WHERE t.id = gone.id`)
 	publishRange(e, `'key-' || n % 3`, 21, 40, "")
 	e.Exec(`UPDATE txsvc.transactions SET created_at = created_at - interval '1 hour';
 		UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)

@@ -65,7 +65,7 @@ func TestBrokerRetired(t *testing.T) {
 	g.awaitMoved(t)
 	if got := g.Check(servicetest.RecoverLimit, servicetest.Scope{
 		Rows: `broker = 'broker-a'`,
-		Line: `coalesce(line, 0)`,
+		Line: `coalesce(seq, 0)`,
 	}); got < len(prepared) {
 		t.Errorf("%d messages are on the broker that is left, want at least the %d prepared ones", got, len(prepared))
 	}

@@ -218,7 +218,7 @@ func (r *routingFixture) assertSettled(t *testing.T, topics ...string) {
 	rows := "topic IN ('" + strings.Join(topics, "', '") + "')"
 	t.Logf("%d transactions are committed", e.Check(servicetest.RecoverLimit+10*time.Second, servicetest.Scope{
 		Rows:    rows,
-		Line:    `coalesce(line, 0)`,
+		Line:    `coalesce(seq, 0)`,
 		Topics:  topics,
 		Removed: seen,
 	}))

@@ -117,7 +117,7 @@ func (w *world) readExpected(ctx context.Context, known excuses) (map[string]exp
 	committed := make(map[string]expected)
 
 	// The rounds have checked that only cancelled messages have the delivery "none".
-	rows, _ := w.db.Query(ctx, `SELECT id, shard_key, coalesce(line, 0) FROM txsvc.transactions
+	rows, _ := w.db.Query(ctx, `SELECT id, shard_key, coalesce(seq, 0) FROM txsvc.transactions
 		WHERE state = 'committed' AND delivery <> 'none' AND kind <> 'crowd'`)
 	// ForEachRow also returns the error of Query.
 	_, err := pgx.ForEachRow(rows, []any{&id, &row.shardKey, &row.line}, func() error {

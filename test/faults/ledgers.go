@@ -51,8 +51,8 @@ const (
 
 	// The items of an ordered kind have the order of their transactions, and
 	// then of their tags.
-	itemEntries = `SELECT name, b.name IS NOT NULL, t.name IS NOT NULL, coalesce(t.queue, ''), coalesce(b.line, 0)
-		FROM (SELECT id || ' item ' || tag.n AS name, 2 * p.line + tag.n AS line
+	itemEntries = `SELECT name, b.name IS NOT NULL, t.name IS NOT NULL, coalesce(t.queue, ''), coalesce(b.seq, 0)
+		FROM (SELECT id || ' item ' || tag.n AS name, 2 * p.seq + tag.n AS seq
 			FROM public.%s LEFT JOIN txsvc.transactions p USING (id), generate_series(1, 2) AS tag (n)) b
 		FULL JOIN (SELECT parent || ' item ' || tag AS name, broker || ':' || queue_id AS queue
 			FROM txsvc.transactions WHERE topic = $1) t USING (name)`
@@ -63,7 +63,7 @@ const (
 		FROM txsvc.transactions WHERE topic = $1`
 
 	// readExternal adds the decisions of the participant.
-	externalEntries = `SELECT id, false, state = 'committed', broker || ':' || queue_id, coalesce(line, 0)
+	externalEntries = `SELECT id, false, state = 'committed', broker || ':' || queue_id, coalesce(seq, 0)
 		FROM txsvc.transactions WHERE topic = $1`
 
 	shopEntries = `SELECT coalesce(b.id, o.message_id), b.id IS NOT NULL, coalesce(o.committed, false),

@@ -9,7 +9,7 @@
 -- reads both tables in one statement, because a message may move between them.
 WITH parked AS MATERIALIZED (
     -- A redelivery puts these messages back with their old sequence numbers.
-    SELECT topic, line FROM txsvc.transactions AS t
+    SELECT topic, seq FROM txsvc.transactions AS t
     WHERE delivery = 'pending' AND ordered AND outbox
         AND {equals_keeping_order(lease_until, {parked_lease})} AND {has_no_queue(t)}
     ORDER BY lease_until
@@ -19,11 +19,11 @@ topics AS (
     UNION ALL
     SELECT topic, @common::bigint FROM {published_topics(@common)} AS t WHERE @scans::boolean
 )
-SELECT topic, line FROM parked WHERE line IS NOT NULL
+SELECT topic, seq FROM parked WHERE seq IS NOT NULL
 UNION ALL
-SELECT t.name, first.n
+SELECT t.name, first.seq
 FROM topics AS t,
-    LATERAL (SELECT n FROM txsvc.published WHERE topic = t.name AND n > t.floor ORDER BY n LIMIT 1) AS first;
+    LATERAL (SELECT seq FROM txsvc.published WHERE topic = t.name AND seq > t.floor ORDER BY seq LIMIT 1) AS first;
 
 
 -- name: selectLeases
@@ -78,21 +78,21 @@ FROM unnest(@kinds::text[], @floors::timestamptz[]) AS k (name, floor);
 -- Returns the floors of up to @limit keys. Each pending row has a lease_until
 -- from @since on, or was pending when the known @key_floors were read.
 WITH recent AS (
-    SELECT topic, shard_key, line FROM txsvc.pending_since(@since, in_order => '{t}')
-    WHERE line IS NOT NULL
+    SELECT topic, shard_key, seq FROM txsvc.pending_since(@since, in_order => '{t}')
+    WHERE seq IS NOT NULL
 ),
 known AS (
     SELECT head.*
     FROM jsonb_each(nullif(@key_floors::jsonb, 'null')) AS t (name, keys),
         jsonb_each(t.keys) AS k (name, floor),
         LATERAL (
-            SELECT topic, shard_key, line FROM txsvc.transactions
+            SELECT topic, shard_key, seq FROM txsvc.transactions
             WHERE topic = t.name AND shard_key = k.name AND ordered AND delivery = 'pending'
-                AND line > k.floor::bigint
-            ORDER BY line LIMIT 1
+                AND seq > k.floor::bigint
+            ORDER BY seq LIMIT 1
         ) AS head
 )
-SELECT topic, shard_key, min(line) - 1
+SELECT topic, shard_key, min(seq) - 1
 FROM (TABLE recent UNION ALL TABLE known) AS pending
 GROUP BY topic, shard_key
 LIMIT @limit;

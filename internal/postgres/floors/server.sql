@@ -8,10 +8,10 @@
 -- write-ahead log. pg_sequence_last_value waits for that, but is NULL for an unused
 -- sequence.
 SELECT {floors_origin},
-    coalesce(pg_catalog.pg_sequence_last_value('txsvc.line'), last_value - 1),
+    coalesce(pg_catalog.pg_sequence_last_value('txsvc.seq'), last_value - 1),
     CASE WHEN @with_rows THEN txsvc.revision() ELSE '' END,
     clock_timestamp()
-FROM txsvc.line;
+FROM txsvc.seq;
 
 
 -- name: selectWriters
@@ -22,7 +22,7 @@ SELECT array_agg(virtualtransaction), count(*) > count(pid)
 FROM pg_catalog.pg_locks
 WHERE locktype = 'relation' AND mode = 'RowExclusiveLock'
     AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database())
-    AND (relation = 'txsvc.line'::regclass
+    AND (relation = 'txsvc.seq'::regclass
         OR @with_rows AND relation IN ('txsvc.transactions'::regclass, 'txsvc.prepared'::regclass));
 
 

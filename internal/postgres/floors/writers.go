@@ -11,7 +11,7 @@ import (
 
 // reading has the database's counters and its clock at one time.
 type reading struct {
-	origin   string // the server, and the sequence txsvc.line
+	origin   string // the server, and the sequence txsvc.seq
 	seq      int64  // the last one that was given out
 	revision string // empty while txsvc.transactions needs no floors
 	at       time.Time
@@ -39,7 +39,7 @@ func (m reading) follows(earlier reading) bool {
 }
 
 // writerWatch finds a reading whose writers have all ended. A transaction locks the
-// sequence txsvc.line before it takes a sequence number, and a table before it computes a
+// sequence txsvc.seq before it takes a sequence number, and a table before it computes a
 // row's times. It keeps both locks until it ends.
 type writerWatch struct {
 	safe reading

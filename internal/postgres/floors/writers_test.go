@@ -24,10 +24,10 @@ func TestLastSeq(t *testing.T) {
 		change string
 		want   int64
 	}{
-		{`ALTER SEQUENCE txsvc.line RESTART`, 0},
-		{`SELECT nextval('txsvc.line')`, 1},
-		{`SELECT setval('txsvc.line', 50, false)`, 49},
-		{`SELECT setval('txsvc.line', 50)`, 50},
+		{`ALTER SEQUENCE txsvc.seq RESTART`, 0},
+		{`SELECT nextval('txsvc.seq')`, 1},
+		{`SELECT setval('txsvc.seq', 50, false)`, 49},
+		{`SELECT setval('txsvc.seq', 50)`, 50},
 	} {
 		e.Exec(c.change)
 		if got := lastSeq(e); got != c.want {
@@ -38,14 +38,14 @@ func TestLastSeq(t *testing.T) {
 
 // takeSecondSeq gives out the sequence number 2 again and again. After setval, each
 // nextval writes to the write-ahead log.
-const takeSecondSeq = `SELECT count(setval('txsvc.line', 1) + nextval('txsvc.line'))
+const takeSecondSeq = `SELECT count(setval('txsvc.seq', 1) + nextval('txsvc.seq'))
 	FROM generate_series(1, 500000)`
 
 // While nextval writes to the log, the sequence's row is 32 sequence numbers ahead. A
 // floor at that sequence number would hide the next messages.
 func TestLastSeqIsNeverAhead(t *testing.T) {
 	e := pgtest.New(t)
-	e.Exec(`SELECT setval('txsvc.line', 1)`)
+	e.Exec(`SELECT setval('txsvc.seq', 1)`)
 
 	written := make(chan struct{})
 	go func() {

@@ -50,7 +50,7 @@ claimed AS (
         coalesce(t.decided_at, t.created_at) AS committed_at,
         t.lease_epoch, t.attempts,
         ((SELECT list FROM due) -> t.id ->> 1)::timestamptz AS due_at,
-        t.outbox, t.ordered, coalesce(t.line, 0)),
+        t.outbox, t.ordered, coalesce(t.seq, 0)),
 with_own_keys AS MATERIALIZED (
     SELECT name FROM txsvc.topics WHERE name = ANY (ARRAY(SELECT topic FROM claimed)) AND only_own_keys)
 SELECT *, topic = ANY (ARRAY(TABLE with_own_keys)), clock_timestamp()
@@ -89,14 +89,14 @@ WITH due AS MATERIALIZED (
     FROM txsvc.transactions r
     WHERE id = @id AND uniq_key = @uniq_key AND {unindexed(delivery)} IN ('pending', 'tracked')
         AND {lease_end} <= now()
-        AND (ordered AND r.line > least(
+        AND (ordered AND r.seq > least(
             -- The first sequence number of the key in each table.
-            (SELECT p.n FROM txsvc.published p
+            (SELECT p.seq FROM txsvc.published p
                 WHERE p.topic = r.topic AND {equals_keeping_order(p.shard_key, r.shard_key)} AND p.ordered
-                ORDER BY p.shard_key, p.n LIMIT 1),
-            (SELECT t.line FROM txsvc.transactions t
+                ORDER BY p.shard_key, p.seq LIMIT 1),
+            (SELECT t.seq FROM txsvc.transactions t
                 WHERE {is_pending_in_key(t, r.topic, r.shard_key)}
-                ORDER BY t.line LIMIT 1))) IS NOT TRUE
+                ORDER BY t.seq LIMIT 1))) IS NOT TRUE
     FOR UPDATE SKIP LOCKED)
 {list_as_due} FROM due;
 
@@ -113,22 +113,22 @@ WITH keys AS MATERIALIZED (
 -- The keys whose heads are due. A stuck key costs one row, however long it is.
 movable AS MATERIALIZED (
     SELECT k.shard_key, k.key_number, k.floor,
-        (SELECT p.n FROM txsvc.published p
-            WHERE p.topic = @topic AND {equals_keeping_order(p.shard_key, k.shard_key)} AND p.ordered AND p.n > k.floor
-            ORDER BY p.shard_key, p.n LIMIT 1) AS first_published
+        (SELECT p.seq FROM txsvc.published p
+            WHERE p.topic = @topic AND {equals_keeping_order(p.shard_key, k.shard_key)} AND p.ordered AND p.seq > k.floor
+            ORDER BY p.shard_key, p.seq LIMIT 1) AS first_published
     FROM keys AS k
     WHERE (SELECT lease_until <= now() AND broker = ANY (@brokers) FROM txsvc.transactions t
-        WHERE {is_pending_in_key(t, @topic, k.shard_key)} AND line > k.floor
-        ORDER BY line LIMIT 1)),
+        WHERE {is_pending_in_key(t, @topic, k.shard_key)} AND seq > k.floor
+        ORDER BY seq LIMIT 1)),
 
 -- The first rows of these keys, numbered from the head.
 fronts AS MATERIALIZED (
-    SELECT r.id, k.key_number, row_number() OVER (PARTITION BY k.key_number ORDER BY r.line) AS number_in_key
+    SELECT r.id, k.key_number, row_number() OVER (PARTITION BY k.key_number ORDER BY r.seq) AS number_in_key
     FROM movable AS k, LATERAL (
-        SELECT id, line FROM txsvc.transactions t
-        WHERE {is_pending_in_key(t, @topic, k.shard_key)} AND line > k.floor
-            AND line <= coalesce(k.first_published, 9223372036854775807) -- the largest bigint
-        ORDER BY line LIMIT @limit) AS r),
+        SELECT id, seq FROM txsvc.transactions t
+        WHERE {is_pending_in_key(t, @topic, k.shard_key)} AND seq > k.floor
+            AND seq <= coalesce(k.first_published, 9223372036854775807) -- the largest bigint
+        ORDER BY seq LIMIT @limit) AS r),
 
 locked AS MATERIALIZED (
     SELECT f.id, f.key_number, f.number_in_key, l.lease_until, l.size
@@ -154,7 +154,7 @@ before_gaps AS (
 WITH locked AS MATERIALIZED (
     SELECT l.*, wanted.n
     FROM unnest((@ids::text[])[1:@limit::int]) WITH ORDINALITY AS wanted (id, n), LATERAL (
-        SELECT id, lease_until, topic, shard_key, ordered, line, {body_size} AS size
+        SELECT id, lease_until, topic, shard_key, ordered, seq, {body_size} AS size
         FROM txsvc.transactions
         WHERE id = wanted.id AND {unindexed(delivery)} = 'pending' AND broker = @broker AND lease_until <= now()
         LIMIT 1 FOR UPDATE SKIP LOCKED) AS l),
@@ -163,7 +163,7 @@ WITH locked AS MATERIALIZED (
 ranked AS (
     SELECT *, row_number() OVER earlier AS number_in_key, max(n) OVER earlier AS claim_order
     FROM locked
-    WINDOW earlier AS (PARTITION BY ordered, topic, shard_key ORDER BY line, n)),
+    WINDOW earlier AS (PARTITION BY ordered, topic, shard_key ORDER BY seq, n)),
 
 -- Pairs the locked rows of each key with the first pending rows of that key.
 -- Behind a gap, the pairs differ.
@@ -171,8 +171,8 @@ fronts AS MATERIALIZED (
     SELECT unnest(ids) AS locked_id, unnest(ARRAY(
         SELECT t.id FROM txsvc.transactions t
         WHERE {is_pending_in_key(t, k.topic, k.shard_key)}
-        ORDER BY t.line LIMIT cardinality(ids))) AS pending_id
-    FROM (SELECT topic, shard_key, array_agg(id ORDER BY line) AS ids FROM locked
+        ORDER BY t.seq LIMIT cardinality(ids))) AS pending_id
+    FROM (SELECT topic, shard_key, array_agg(id ORDER BY seq) AS ids FROM locked
         WHERE ordered GROUP BY topic, shard_key) AS k),
 
 sized AS (

@@ -251,7 +251,7 @@ func TestWriterHasAHeadStart(t *testing.T) {
 		"new":       {`attempts = 0`, nil},
 		"left over": {`lease_until = now() - interval '300 ms'`, []txn.Group{{Topic: "t"}}},
 		"retried":   {`attempts = 1`, []txn.Group{{Topic: "t"}}},
-		"unordered": {`ordered = false, line = NULL`, []txn.Group{{Broker: "broker-a", Topic: "t"}}},
+		"unordered": {`ordered = false, seq = NULL`, []txn.Group{{Broker: "broker-a", Topic: "t"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -10,8 +10,8 @@
 
 -- macro: next_head(after)
 SELECT shard_key, lease_until, broker, decided_at FROM txsvc.transactions
-WHERE delivery = 'pending' AND ordered AND topic = @topic AND shard_key > {after} AND line > @floor
-ORDER BY shard_key, line LIMIT 1
+WHERE delivery = 'pending' AND ordered AND topic = @topic AND shard_key > {after} AND seq > @floor
+ORDER BY shard_key, seq LIMIT 1
 
 -- macro: first_outbox_group(condition)
 SELECT broker, topic FROM txsvc.transactions
@@ -48,7 +48,7 @@ SELECT shard_key, {head_facts} FROM heads LIMIT @limit;
 WITH keys AS MATERIALIZED (
     SELECT shard_key, min(floor) AS floor
     FROM (
-        SELECT shard_key, line - 1 AS floor FROM txsvc.pending_since(@since, in_order => '{t}') WHERE topic = @topic
+        SELECT shard_key, seq - 1 AS floor FROM txsvc.pending_since(@since, in_order => '{t}') WHERE topic = @topic
         UNION ALL
         SELECT key, value::bigint FROM jsonb_each(nullif(@key_floors::jsonb, 'null'))) AS k
     WHERE shard_key > @after
@@ -56,8 +56,8 @@ WITH keys AS MATERIALIZED (
 SELECT k.shard_key, {head_facts}
 FROM keys AS k, LATERAL (
     SELECT lease_until, broker, decided_at FROM txsvc.transactions t
-    WHERE {is_pending_in_key(t, @topic, k.shard_key)} AND line > k.floor
-    ORDER BY line LIMIT 1) AS head
+    WHERE {is_pending_in_key(t, @topic, k.shard_key)} AND seq > k.floor
+    ORDER BY seq LIMIT 1) AS head
 ORDER BY k.shard_key LIMIT @limit;
 
 

@@ -14,7 +14,7 @@ func TestIdle(t *testing.T) {
 		}
 	}
 
-	e.Exec(`INSERT INTO txsvc.sending (topic, places, until) VALUES ('t', '{1}', now() + interval '1 hour')`)
+	e.Exec(`INSERT INTO txsvc.sending (topic, seqs, until) VALUES ('t', '{1}', now() + interval '1 hour')`)
 	e.Exec(`INSERT INTO txsvc.producers (prefix, format, seen_at, visible_before, ceiling) VALUES
 		('alive', 2, now() + interval '1 min', now(), now() + interval '3 s'),
 		('stopped', 2, now() - interval '15 min', now(), now()),
@@ -26,7 +26,7 @@ func TestIdle(t *testing.T) {
 			`UPDATE txsvc.producers SET seen_at = now() - interval '15 min' WHERE prefix = 'dead'`,
 			`UPDATE txsvc.producers SET seen_at = '2020-01-01' WHERE prefix = 'dead'`,
 		},
-		"a slow batch": {`UPDATE txsvc.sending SET until = now() + interval '1 s'`, `UPDATE txsvc.sending SET places = NULL`},
+		"a slow batch": {`UPDATE txsvc.sending SET until = now() + interval '1 s'`, `UPDATE txsvc.sending SET seqs = NULL`},
 	} {
 		e.Exec(change[0])
 		want(with, false)

@@ -14,7 +14,7 @@ func TestRowsWaitForPublishedMessages(t *testing.T) {
 	e.standing(2, 1)
 	e.Exec(`SELECT txsvc.declare_topic('t', ordered => true);
 		SELECT txsvc.publish('t', 'k1', 'between');
-		UPDATE txsvc.transactions SET line = nextval('txsvc.line') WHERE id = 'k1-2'`)
+		UPDATE txsvc.transactions SET seq = nextval('txsvc.seq') WHERE id = 'k1-2'`)
 
 	if got := inOrder(e.claimKeys(10, "k1")); got != "k1-1" {
 		t.Fatalf("got %s, want k1-1", got)
@@ -46,7 +46,7 @@ func TestClaimKeysSeesRowsBelowOldFloors(t *testing.T) {
 
 	e.Store.SetFloors(postgres.Floors{Rows: postgres.RowFloors{
 		Revision: pgtest.Value[string](e.Env, `SELECT txsvc.revision()`),
-		Topics:   map[string]int64{"t": pgtest.Value[int64](e.Env, `SELECT line FROM txsvc.transactions WHERE id = 'k1-1'`)},
+		Topics:   map[string]int64{"t": pgtest.Value[int64](e.Env, `SELECT seq FROM txsvc.transactions WHERE id = 'k1-1'`)},
 	}})
 	e.Exec(`UPDATE txsvc.transactions SET delivery = 'pending', delivered_at = NULL, lease_until = now(), body = '{}'
 		WHERE id = 'k1-1'`)

@@ -35,11 +35,11 @@ var brokers = []string{"broker-a"}
 // $2+1 to $3. $4 says whether the rows are ordered.
 const insertPending = `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag,
 	broker, queue_id, selector, reason,
-		uniq_key, commit_log_offset, queue_offset, body, created_at, decided_at, lease_until, outbox, ordered, line)
+		uniq_key, commit_log_offset, queue_offset, body, created_at, decided_at, lease_until, outbox, ordered, seq)
 	SELECT CASE WHEN $4 THEN 'k' ELSE 'o' END || k || '-' || n, 'orders', 'committed', 'pending', 'k' || k,
 		't', '', 'broker-a', 0, '', '', k || '-' || n, -1, -1, '{}',
 		now(), now(), now() - interval '1 s' + n * interval '1 us', true, $4,
-		CASE WHEN $4 THEN nextval('txsvc.line') END
+		CASE WHEN $4 THEN nextval('txsvc.seq') END
 	FROM generate_series(1, $1::int) AS n, generate_series($2::int + 1, $3::int) AS k`
 
 // standing inserts the given number of rows for each key.

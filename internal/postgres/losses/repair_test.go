@@ -198,7 +198,7 @@ func TestClaimResent(t *testing.T) {
 	sentRows(e, `SELECT id, 'k', 'delivered', 'x', n, n
 		FROM unnest('{z, a2, y, a1, b1, b2, x}'::text[]) WITH ORDINALITY AS t (id, n)`)
 	e.Exec(`UPDATE txsvc.transactions
-		SET ordered = true, shard_key = left(id, 1), line = right(id, 1)::int
+		SET ordered = true, shard_key = left(id, 1), seq = right(id, 1)::int
 		WHERE length(id) = 2`)
 
 	rows, _ := allSent(t, e.Store.Repairs, 0, 100)
@@ -236,7 +236,7 @@ func TestRepairBesideUpdate(t *testing.T) {
 
 		e = pgtest.NewWithJoinFault(t)
 		sentRows(e, `SELECT n::text, 'k', 'delivered', 'x', n, n FROM generate_series(1, 10000) AS n`)
-		e.Exec(`UPDATE txsvc.transactions SET ordered = true, line = id::int WHERE id = ANY ($1)`, want)
+		e.Exec(`UPDATE txsvc.transactions SET ordered = true, seq = id::int WHERE id = ANY ($1)`, want)
 		e.Exec(`ANALYZE txsvc.transactions`)
 
 		lost, _ := allSent(t, e.Store.Repairs, 1, len(want)+1)

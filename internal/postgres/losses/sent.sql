@@ -48,7 +48,7 @@ WITH candidates AS (
     SELECT * FROM txsvc.transactions WHERE {is_late_in_span}),
 
 page AS (
-    SELECT id, uniq_key, topic, broker, queue_id, lease_epoch, attempts, delivery, line,
+    SELECT id, uniq_key, topic, broker, queue_id, lease_epoch, attempts, delivery, seq,
         created_at, decided_at, delivered_at, {latest_time} AS at, {has_body} AS has_body
     FROM candidates
     WHERE delivery IN ('delivered', 'tracked')
@@ -58,7 +58,7 @@ page AS (
     ORDER BY at FETCH FIRST (@rows::bigint) ROWS WITH TIES)
 
 -- Rows that were delivered together keep the order of their key.
-SELECT {sent_columns(at)}, has_body FROM page AS t ORDER BY at, line, created_at;
+SELECT {sent_columns(at)}, has_body FROM page AS t ORDER BY at, seq, created_at;
 
 
 -- name: selectSentRow

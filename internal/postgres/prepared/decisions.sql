@@ -30,7 +30,7 @@ decided AS (
         -- due at once.
         lease_until = CASE WHEN c.commits
             THEN clock_timestamp() + CASE WHEN t.outbox THEN interval '0' ELSE @lease::interval END END,
-        line = CASE WHEN c.commits AND t.ordered THEN nextval('txsvc.line') END
+        seq = CASE WHEN c.commits AND t.ordered THEN nextval('txsvc.seq') END
     FROM choices AS c JOIN locked ON locked.id = c.id
     WHERE t.id = locked.id AND t.state = 'prepared'
         AND (c.decider <> 'expiry' OR t.expires_at <= clock_timestamp())

@@ -253,7 +253,7 @@ func TestSeqsFollowTheDecisions(t *testing.T) {
 	s.take(txn.DecisionCommit, "second")
 	s.take(txn.DecisionCommit, "first")
 
-	got := pgtest.Value[[]string](s.Env, `SELECT array_agg(id ORDER BY line) FROM txsvc.transactions`)
+	got := pgtest.Value[[]string](s.Env, `SELECT array_agg(id ORDER BY seq) FROM txsvc.transactions`)
 	if want := []string{"second", "first"}; !slices.Equal(got, want) {
 		t.Errorf("got the order %v, want %v", got, want)
 	}
@@ -475,7 +475,7 @@ func TestOneDecision(t *testing.T) {
 	if left := s.Count(`txsvc.prepared`); left != 0 {
 		t.Errorf("got %d entries of work at the end, want none", left)
 	}
-	if gaps := s.Count(`txsvc.transactions WHERE state = 'committed' AND ordered <> (line IS NOT NULL)`); gaps != 0 {
+	if gaps := s.Count(`txsvc.transactions WHERE state = 'committed' AND ordered <> (seq IS NOT NULL)`); gaps != 0 {
 		t.Errorf("%d committed rows have no sequence number although ordered, or the reverse", gaps)
 	}
 }

@@ -27,7 +27,7 @@ func TestTopicsShareRoundTrips(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	e.Exec(`INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
+	e.Exec(`INSERT INTO txsvc.published (topic, seq, uniq_key, reserved, ordered, shard_key, body, created_at)
 		SELECT t, n + i % 3, t || '-' || n, false, false, (n % 2)::text, 'x', now()
 		FROM unnest($1::text[]) WITH ORDINALITY AS u (t, i), generate_series(2, 6) AS n`, topics)
 
@@ -235,7 +235,7 @@ func TestNothingFallsBelowTheFloor(t *testing.T) {
 	for name, begin := range map[string]func(*testing.T, *pgtest.Env) (appear func() error){
 		"a late COMMIT": func(_ *testing.T, e *pgtest.Env) func() error { return takeSeq(e) },
 		"a late COMMIT that began before an earlier one ended": func(_ *testing.T, e *pgtest.Env) func() error {
-			endEarlier := e.Lock(`SELECT nextval('txsvc.line')`)
+			endEarlier := e.Lock(`SELECT nextval('txsvc.seq')`)
 			return func() error {
 				commit := takeSeq(e)
 				endEarlier()
@@ -253,14 +253,14 @@ func TestNothingFallsBelowTheFloor(t *testing.T) {
 		},
 		"a new sequence": func(_ *testing.T, e *pgtest.Env) func() error {
 			return func() error {
-				e.Exec(`ALTER SEQUENCE txsvc.line RESTART`)
+				e.Exec(`ALTER SEQUENCE txsvc.seq RESTART`)
 				publish(e, `'lines', 'k', 'low'`)
 				return nil
 			}
 		},
 		"a new sequence that has overtaken the old one": func(_ *testing.T, e *pgtest.Env) func() error {
 			return func() error {
-				e.Exec(`ALTER SEQUENCE txsvc.line RESTART`)
+				e.Exec(`ALTER SEQUENCE txsvc.seq RESTART`)
 				publish(e, `'lines', 'k', 'low'`)
 				skipSeqs(e)
 				raise(e)
@@ -269,7 +269,7 @@ func TestNothingFallsBelowTheFloor(t *testing.T) {
 		},
 		"a late COMMIT on a new sequence": func(_ *testing.T, e *pgtest.Env) func() error {
 			return func() error {
-				e.Exec(`ALTER SEQUENCE txsvc.line RESTART`)
+				e.Exec(`ALTER SEQUENCE txsvc.seq RESTART`)
 				commit := takeSeq(e)
 				skipSeqs(e)
 				raise(e)
@@ -278,7 +278,7 @@ func TestNothingFallsBelowTheFloor(t *testing.T) {
 		},
 		"a sequence that was set back": func(_ *testing.T, e *pgtest.Env) func() error {
 			return func() error {
-				e.Exec(`SELECT setval('txsvc.line', 1)`)
+				e.Exec(`SELECT setval('txsvc.seq', 1)`)
 				publish(e, `'lines', 'k', 'low'`)
 				raise(e)
 				return nil
@@ -315,12 +315,12 @@ func takeSeq(e *pgtest.Env) (commit func() error) {
 	}
 
 	var seq int64
-	if err := long.QueryRow(ctx, `SELECT nextval('txsvc.line')`).Scan(&seq); err != nil {
+	if err := long.QueryRow(ctx, `SELECT nextval('txsvc.seq')`).Scan(&seq); err != nil {
 		e.T.Fatal(err)
 	}
 
 	return func() error {
-		_, _ = long.Exec(ctx, `INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
+		_, _ = long.Exec(ctx, `INSERT INTO txsvc.published (topic, seq, uniq_key, reserved, ordered, shard_key, body, created_at)
 			VALUES ('lines', $1, 'late', false, true, 'k', 'low', now())`, seq) // COMMIT fails after an error
 		return long.Commit(ctx)
 	}
@@ -329,7 +329,7 @@ func takeSeq(e *pgtest.Env) (commit func() error) {
 // skipSeqs uses up sequence numbers, like the traffic of other topics.
 func skipSeqs(e *pgtest.Env) {
 	e.T.Helper()
-	e.Exec(`SELECT count(nextval('txsvc.line')) FROM generate_series(1, 2000)`)
+	e.Exec(`SELECT count(nextval('txsvc.seq')) FROM generate_series(1, 2000)`)
 }
 
 // wantLowMessage checks that a poll and a batch find the message "low", and no other
@@ -353,7 +353,7 @@ func TestKeysBesideABacklog(t *testing.T) {
 	e.Exec(`ANALYZE`)
 	e.Exec(`SELECT txsvc.publish('lines', 'other', 'x') FROM generate_series(1, 5000)`)
 	e.Exec(insertRows, "new", "k", 1, time.Duration(0))
-	e.Exec(`UPDATE pg_class SET reltuples = 2, relpages = pg_relation_size(oid) / 8192 WHERE relname = 'published_lines'`)
+	e.Exec(`UPDATE pg_class SET reltuples = 2, relpages = pg_relation_size(oid) / 8192 WHERE relname = 'published_keys'`)
 
 	const entries = `SELECT pg_stat_get_tuples_returned('txsvc.published_pkey'::regclass)`
 	before := e.Statistic(entries)

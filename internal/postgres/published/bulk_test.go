@@ -65,7 +65,7 @@ func TestBulk(t *testing.T) {
 	}
 
 	inBulk(1000, 1002) // these keys have waiters now
-	last := pgtest.Value[int64](e, `SELECT last_value FROM txsvc.line`)
+	last := pgtest.Value[int64](e, `SELECT last_value FROM txsvc.seq`)
 	if err := bulk.Commit(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -77,9 +77,9 @@ func TestBulk(t *testing.T) {
 	}
 
 	got := [...]int{
-		e.Count(`txsvc.published WHERE n > $1`, last),
-		e.Count(`txsvc.transactions WHERE line > $1`, last),
-		e.Count(`txsvc.held_lines`),
+		e.Count(`txsvc.published WHERE seq > $1`, last),
+		e.Count(`txsvc.transactions WHERE seq > $1`, last),
+		e.Count(`txsvc.held_keys`),
 	}
 	if want := [...]int{1, 2, 0}; got != want {
 		t.Errorf("later messages, later transactions, keys locked by rows: got %v, want %v", got, want)

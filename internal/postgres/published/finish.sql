@@ -25,11 +25,11 @@ WITH spans AS MATERIALIZED (
 ),
 removed AS (
     DELETE FROM txsvc.published USING spans AS s
-    WHERE {equals_by_index(topic, s.name)} AND n BETWEEN s.low AND s.high
-        AND {is_among(n + s.shift, @seqs)}
-    RETURNING {message_columns}, s.drops_body, {route_of(n + s.shift)} AS route,
+    WHERE {equals_by_index(topic, s.name)} AND seq BETWEEN s.low AND s.high
+        AND {is_among(seq + s.shift, @seqs)}
+    RETURNING {message_columns}, s.drops_body, {route_of(seq + s.shift)} AS route,
         s.doubted_brokers <> '{}'
-            AND (@brokers::text[])[{route_of(n + s.shift)}] = ANY (s.doubted_brokers) AS in_doubt
+            AND (@brokers::text[])[{route_of(seq + s.shift)}] = ANY (s.doubted_brokers) AS in_doubt
 ),
 outcomes AS NOT MATERIALIZED (
     -- A message in doubt becomes pending, and its next holder looks for it.
@@ -50,13 +50,13 @@ SELECT;
 -- @in_doubt, @parked and @errors have an element for each of the @seqs.
 WITH removed AS (
     DELETE FROM txsvc.published
-    WHERE topic = @topic AND n = ANY (@seqs::bigint[]) AND {is_in_range(n, @seqs)}
+    WHERE topic = @topic AND seq = ANY (@seqs::bigint[]) AND {is_in_range(seq, @seqs)}
         -- With another token, another process may be sending the messages.
         AND EXISTS (SELECT FROM txsvc.sending WHERE {is_batch_lease_of(@topic)} AND sender = @token FOR NO KEY UPDATE)
-    RETURNING {message_columns}, selector_arg, {route_of(n)} AS route,
-        (@in_doubt::boolean[])[{index_in(n, @seqs)}] AS in_doubt,
-        (@parked::boolean[])[{index_in(n, @seqs)}] AS parked,
-        (@errors::text[])[{index_in(n, @seqs)}] AS error
+    RETURNING {message_columns}, selector_arg, {route_of(seq)} AS route,
+        (@in_doubt::boolean[])[{index_in(seq, @seqs)}] AS in_doubt,
+        (@parked::boolean[])[{index_in(seq, @seqs)}] AS parked,
+        (@errors::text[])[{index_in(seq, @seqs)}] AS error
 ),
 outcomes AS (
     -- A message in doubt keeps the lease of its batch, because a broker may
@@ -76,7 +76,7 @@ SELECT count(*) FROM removed;
 
 
 -- macro: message_columns
-topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
 tag, keys, properties, traceparent, created_at, body
 
 -- macro: route_of(seq)
@@ -91,7 +91,7 @@ completed AS (
     ON CONFLICT (id) DO UPDATE
     SET broker = excluded.broker, queue_id = excluded.queue_id,
         selector = excluded.selector, reason = excluded.reason,
-        ordered = excluded.ordered, line = excluded.line,
+        ordered = excluded.ordered, seq = excluded.seq,
         parent = excluded.parent, traceparent = excluded.traceparent,
         body = excluded.body, drops_body = excluded.drops_body,
         selector_arg = coalesce(excluded.selector_arg, t.selector_arg),
@@ -112,7 +112,7 @@ INSERT INTO txsvc.transactions AS t (
     broker, queue_id,
     selector, reason,
     commit_log_offset, queue_offset,
-    ordered, line,
+    ordered, seq,
     created_at, decided_at,
     delivery, delivered_at, attempts, lease_until, last_error)
 SELECT
@@ -123,7 +123,7 @@ SELECT
     (@brokers::text[])[route], (@queues::int[])[route],
     (@selectors::text[])[route], (@reasons::text[])[route],
     {no_half}, {no_half},
-    ordered, CASE WHEN ordered THEN n END,
+    ordered, CASE WHEN ordered THEN seq END,
     created_at, created_at,
     delivery, delivered_at, in_doubt::int, lease_until, last_error
 FROM outcomes
@@ -136,5 +136,5 @@ FROM outcomes
 UPDATE txsvc.published AS p
 SET id = coalesce(p.id, p.uniq_key) || '~' || gen_random_uuid()
 WHERE topic = @topic AND NOT reserved
-    AND n = ANY ((SELECT places FROM txsvc.sending WHERE topic = @topic)::bigint[])
+    AND seq = ANY ((SELECT seqs FROM txsvc.sending WHERE topic = @topic)::bigint[])
     AND (SELECT true FROM txsvc.transactions AS t WHERE t.id = coalesce(p.id, p.uniq_key));

@@ -19,9 +19,9 @@ import (
 // insertRows adds $3 pending rows with the ids $1-1, $1-2 and so on to the key of
 // the key $2. Their leases ended $4 ago. An empty key stands for unordered rows.
 const insertRows = `INSERT INTO txsvc.transactions (id, kind, state, delivery, topic, broker, shard_key, tag, queue_id,
-		selector, reason, uniq_key, commit_log_offset, queue_offset, created_at, decided_at, lease_until, outbox, ordered, line)
+		selector, reason, uniq_key, commit_log_offset, queue_offset, created_at, decided_at, lease_until, outbox, ordered, seq)
 	SELECT $1 || '-' || n, 'k', 'committed', 'pending', 'lines', 'broker-a', replace($2, '#', n::text), '', 0, '', '', '', -1, -1,
-		now(), now(), clock_timestamp() - $4::interval, true, $2 <> '', CASE WHEN $2 <> '' THEN nextval('txsvc.line') END
+		now(), now(), clock_timestamp() - $4::interval, true, $2 <> '', CASE WHEN $2 <> '' THEN nextval('txsvc.seq') END
 	FROM generate_series(1, $3) AS n`
 
 const deadRows = 2000
@@ -309,7 +309,7 @@ func TestSendersOfOlderReleases(t *testing.T) {
 	const declare = `INSERT INTO txsvc.senders (topic) VALUES ('old') ON CONFLICT (topic) DO NOTHING`
 
 	e.Exec(declare)
-	e.Exec(`UPDATE txsvc.senders SET sender = 'old', places = '{1}', until = now() + interval '1 hour' WHERE topic = 'old'`)
+	e.Exec(`UPDATE txsvc.senders SET sender = 'old', seqs = '{1}', until = now() + interval '1 hour' WHERE topic = 'old'`)
 	if err := e.Store.Declare(t.Context(), []txn.DeclaredTopic{{Name: "old", Selector: "hash"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -323,7 +323,7 @@ func TestSendersOfOlderReleases(t *testing.T) {
 		t.Errorf("got %d messages during the other batch, want 0", got)
 	}
 
-	e.Exec(`UPDATE txsvc.senders SET places = NULL WHERE topic = 'old' AND sender = 'old'`)
+	e.Exec(`UPDATE txsvc.senders SET seqs = NULL WHERE topic = 'old' AND sender = 'old'`)
 	if got := len(take(e, "old")); got != 1 {
 		t.Errorf("got %d messages after the other batch, want 1", got)
 	}

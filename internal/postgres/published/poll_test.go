@@ -130,7 +130,7 @@ func TestScanFindsEachTopic(t *testing.T) {
 	publish(e, `'t8', 'k', 'old'`)
 	sendMany(e, "plain", 2000) // the floors do not rise for a few messages
 
-	last := pgtest.Value[int64](e, `SELECT max(n) FROM txsvc.published`)
+	last := pgtest.Value[int64](e, `SELECT max(seq) FROM txsvc.published`)
 	await.True(t, pgtest.Patience, "the common floor passes the old messages", func() bool {
 		raiseAll(e, names)
 		return e.Store.Floors().Common >= last

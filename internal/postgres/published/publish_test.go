@@ -264,7 +264,7 @@ func TestKeyLock(t *testing.T) {
 	e := newEnv(t)
 
 	for _, key := range []string{"k", "customer-7", "Grüße 😀", strings.Repeat("long", 60)} {
-		got := pgtest.Value[int64](e, `SELECT txsvc.line_lock($1, $2)`, rows.KeySeed("lines"), key)
+		got := pgtest.Value[int64](e, `SELECT txsvc.key_lock($1, $2)`, rows.KeySeed("lines"), key)
 		if want := rows.KeyLock("lines", key); got != want {
 			t.Errorf("%s: got %d, want %d", key, got, want)
 		}
@@ -312,7 +312,7 @@ func TestPublisher(t *testing.T) {
 		`DELETE FROM txsvc.topics`,
 		`SELECT txsvc.grant_publish('txsvc_publisher')`,
 		`SELECT txsvc.reserve('', '', '', '', '', '', '{}', '{}', '', now())`,
-		`SELECT nextval('txsvc.line')`,
+		`SELECT nextval('txsvc.seq')`,
 	} {
 		refused, ok := errors.AsType[*pgconn.PgError](as(statement))
 		if !ok || refused.Code != "42501" {

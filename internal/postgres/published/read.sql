@@ -7,16 +7,16 @@
 -- whether a process is sending the topic, and that process's token if its lease has
 -- at least @fresh left. A topic can appear twice; see postgres.Floors.Lookups.
 WITH waiting AS MATERIALIZED (
-    SELECT t.name, newest.n
+    SELECT t.name, newest.seq
     FROM unnest(@topics::text[], @floors::bigint[]) AS t (name, floor),
         LATERAL (
-            SELECT n FROM txsvc.published WHERE topic = t.name AND n > {valid_floor(t.floor)}
-            ORDER BY n DESC LIMIT 1
+            SELECT seq FROM txsvc.published WHERE topic = t.name AND seq > {valid_floor(t.floor)}
+            ORDER BY seq DESC LIMIT 1
         ) AS newest
     UNION ALL
-    SELECT topic, n FROM {published_topics({valid_floor(@common::bigint)})} AS t WHERE @scans::boolean
+    SELECT topic, seq FROM {published_topics({valid_floor(@common::bigint)})} AS t WHERE @scans::boolean
 )
-SELECT t.name, t.n, batch_lease.is_sending IS TRUE,
+SELECT t.name, t.seq, batch_lease.is_sending IS TRUE,
     CASE WHEN batch_lease.is_sending AND batch_lease.until > statement_timestamp() + @fresh::interval THEN batch_lease.sender ELSE '' END
 FROM waiting AS t
     LEFT JOIN LATERAL (
@@ -30,7 +30,7 @@ FROM waiting AS t
 -- keep that lock.
 SELECT t.name, coalesce(batch_lease.sender, '')
 FROM unnest(@topics::text[]) AS t (name),
-    LATERAL (SELECT sender, places FROM {batch_lease_of(t.name)}) AS batch_lease
+    LATERAL (SELECT sender, seqs FROM {batch_lease_of(t.name)}) AS batch_lease
 WHERE {is_idle};
 
 
@@ -46,7 +46,7 @@ front AS (
     SELECT t.position, t.name AS topic, t.after, p.*
     FROM topics AS t,
         LATERAL (
-            SELECT n, uniq_key, id, reserved, shard_key, created_at, ordered,
+            SELECT seq, uniq_key, id, reserved, shard_key, created_at, ordered,
                 parent, tag, keys, properties, traceparent, selector_arg, body,
                 -- The size is NULL if selectSizes has to measure selector_arg. Below
                 -- 256 stored bytes, a value has too few numbers and levels to do harm.
@@ -55,34 +55,34 @@ front AS (
                     WHEN pg_column_size(selector_arg) < 256 AND pg_column_compression(selector_arg) IS NULL
                         THEN octet_length(selector_arg::text) END AS size
             FROM txsvc.published
-            WHERE topic = t.name AND n > t.start
+            WHERE topic = t.name AND seq > t.start
                 AND (SELECT {is_idle} FROM {batch_lease_of(t.name)})
-            ORDER BY n LIMIT @limit
+            ORDER BY seq LIMIT @limit
         ) AS p
 )
-SELECT position, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
+SELECT position, seq, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
 
     -- The key has an earlier pending row in txsvc.transactions. The search begins
     -- at the key's floor, as in postgres.RowFloors.OfKey, while the floors hold.
-    (front.ordered AND front.n > (
-        SELECT head.line FROM txsvc.transactions AS head
+    (front.ordered AND front.seq > (
+        SELECT head.seq FROM txsvc.transactions AS head
         WHERE head.topic = front.topic AND head.shard_key = front.shard_key
             AND head.ordered AND head.delivery = 'pending'
-            AND head.line > CASE WHEN {row_floors_hold(@revision)}
+            AND head.seq > CASE WHEN {row_floors_hold(@revision)}
                 THEN least(
                     coalesce((@topic_floors::jsonb -> front.topic)::bigint, 0),
                     (@key_floors::jsonb #> ARRAY[front.topic, front.shard_key])::bigint)
                 ELSE 0 END
-        ORDER BY head.line LIMIT 1
+        ORDER BY head.seq LIMIT 1
     )) IS TRUE AS behind,
 
     -- The message waits for one of two reasons. First, the head of its key lies
     -- before the batch, and waits for a queue.
     (front.after > 0 AND front.ordered AND front.after >= (
-        SELECT head.n FROM txsvc.published AS head
+        SELECT head.seq FROM txsvc.published AS head
         WHERE head.topic = front.topic AND head.ordered
             AND {equals_keeping_order(head.shard_key, front.shard_key)}
-        ORDER BY head.shard_key, head.n LIMIT 1
+        ORDER BY head.shard_key, head.seq LIMIT 1
     ))
     -- Second, another transaction has locked the row that reserves the message's id.
     -- That lock would stop the archiving of the whole batch. Only a row with the
@@ -119,7 +119,7 @@ CASE WHEN size <= @small_size THEN {column} END
 --
 -- PostgreSQL prints all digits of a number: the eight bytes 1e131071 become
 -- 128 KiB. So the numbers are added up one by one, before the value is printed.
-SELECT n,
+SELECT seq,
     {size_without_arg} + CASE
         WHEN pg_column_size(selector_arg) > @max_arg_size THEN NULL
         WHEN EXISTS (
@@ -132,11 +132,11 @@ SELECT n,
         ELSE coalesce(octet_length(selector_arg::text), 0) END,
     octet_length(body)
 FROM txsvc.published
-WHERE topic = @topic AND {is_in_range(n, @seqs)} AND {is_among(n, @seqs)};
+WHERE topic = @topic AND {is_in_range(seq, @seqs)} AND {is_among(seq, @seqs)};
 
 
 -- name: selectContent
 -- Reads the content of the messages at the sorted @seqs.
-SELECT n, parent, tag, keys, properties, traceparent, selector_arg, body
+SELECT seq, parent, tag, keys, properties, traceparent, selector_arg, body
 FROM txsvc.published
-WHERE topic = @topic AND {is_in_range(n, @seqs)} AND {is_among(n, @seqs)};
+WHERE topic = @topic AND {is_in_range(seq, @seqs)} AND {is_among(seq, @seqs)};

@@ -8,7 +8,7 @@
 -- process read the messages.
 UPDATE txsvc.sending
 SET batch = batch + 1, sender = @token, until = clock_timestamp() + @lease::interval,
-    places = @seqs, routes = @routes, brokers = @brokers, queues = @queues,
+    seqs = @seqs, routes = @routes, brokers = @brokers, queues = @queues,
     selectors = @selectors, reasons = @reasons
 WHERE {is_batch_lease_of(@topic)} AND coalesce(sender, '') = @observed_token;
 
@@ -18,7 +18,7 @@ WHERE {is_batch_lease_of(@topic)} AND coalesce(sender, '') = @observed_token;
 -- stops each process that has read messages before.
 UPDATE txsvc.sending
 SET sender = gen_random_uuid(),
-    places = NULL, routes = NULL, brokers = NULL, queues = NULL,
+    seqs = NULL, routes = NULL, brokers = NULL, queues = NULL,
     selectors = NULL, reasons = NULL
 WHERE sender = ANY (@tokens)
     AND ctid = ANY (ARRAY(
@@ -28,7 +28,7 @@ WHERE sender = ANY (@tokens)
 
 -- name: selectAbandoned
 -- Locks and returns the topic's batch lease if it has ended.
-SELECT sender, places, routes, brokers, queues, selectors, reasons
+SELECT sender, seqs, routes, brokers, queues, selectors, reasons
 FROM txsvc.sending
 WHERE topic = @topic AND NOT {is_idle} AND until < clock_timestamp()
 FOR UPDATE SKIP LOCKED;

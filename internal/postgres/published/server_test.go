@@ -192,7 +192,7 @@ func testFloorsEndWithRestart(e serverEnv) {
 	raiseRows(e.Env)
 
 	e.restart()
-	e.Exec(`SELECT setval('txsvc.line', 1)`)
+	e.Exec(`SELECT setval('txsvc.seq', 1)`)
 	e.Exec(insertRows, "low", "k", 1, time.Duration(0))
 	publish(e.Env, `'plain', 'k', 'low'`)
 	skipSeqs(e.Env)

@@ -369,7 +369,7 @@ func TestLargeBatchIsArchived(t *testing.T) {
 func TestBacklogIsEstimated(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
-	e.Exec(`INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
+	e.Exec(`INSERT INTO txsvc.published (topic, seq, uniq_key, reserved, ordered, shard_key, body, created_at)
 		SELECT 'plain', n, n, false, false, 'k', repeat('x', 200)::bytea, now() - interval '1 hour'
 		FROM generate_series(1, 40000) AS n`)
 
@@ -380,7 +380,7 @@ func TestBacklogIsEstimated(t *testing.T) {
 		t.Errorf("got %+v, %v, want about 40,000 messages that are an hour old", got, err)
 	}
 
-	e.Exec(`DELETE FROM txsvc.published WHERE n > 9999`)
+	e.Exec(`DELETE FROM txsvc.published WHERE seq > 9999`)
 	if got, err := e.Store.Pending(t.Context()); err != nil || got.Count != 9999 {
 		t.Errorf("got %+v, %v, want 9999 messages", got, err)
 	}

@@ -36,7 +36,7 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 	batch.Queue(lockSenders)
 	for _, t := range topics {
 		batch.Queue(declare, stmt.Args{
-			"name": t.Name, "ordered": t.Ordered, "selector": t.Selector, "line_seed": rows.KeySeed(t.Name),
+			"name": t.Name, "ordered": t.Ordered, "selector": t.Selector, "key_seed": rows.KeySeed(t.Name),
 			"proxied": t.Proxied, "only_own_keys": t.OnlyOwnKeys, "no_rewind": t.NoRewind, "result_kinds": t.ResultKinds,
 		})
 	}
@@ -50,7 +50,7 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 // the topic was missing. A running service may rely on the stored settings.
 func (m *Messages) DeclareMissing(ctx context.Context, t txn.DeclaredTopic) (bool, error) {
 	n, err := m.db.Exec(ctx, declareMissing, stmt.Args{
-		"name": t.Name, "ordered": t.Ordered, "selector": t.Selector, "line_seed": rows.KeySeed(t.Name),
+		"name": t.Name, "ordered": t.Ordered, "selector": t.Selector, "key_seed": rows.KeySeed(t.Name),
 		"proxied": t.Proxied, "only_own_keys": t.OnlyOwnKeys,
 	})
 	return n > 0, postgres.Wrap(err, "declaring topic %s", t.Name)

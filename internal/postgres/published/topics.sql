@@ -30,8 +30,8 @@ WITH batch_lease AS (
     INSERT INTO txsvc.senders (topic)
     SELECT @name::text WHERE (SELECT batch FROM {batch_lease_of(@name)}) IS NULL
 )
-INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied, no_rewind, result_kinds, only_own_keys)
-VALUES (@name, @ordered, @selector, @line_seed, @proxied, coalesce(@no_rewind, false), @result_kinds, @only_own_keys)
+INSERT INTO txsvc.topics AS t (name, ordered, selector, key_seed, proxied, no_rewind, result_kinds, only_own_keys)
+VALUES (@name, @ordered, @selector, @key_seed, @proxied, coalesce(@no_rewind, false), @result_kinds, @only_own_keys)
 ON CONFLICT (name) DO UPDATE
 SET ordered = @ordered, selector = @selector, proxied = @proxied, only_own_keys = @only_own_keys,
     no_rewind = coalesce(@no_rewind, t.no_rewind),
@@ -48,8 +48,8 @@ WHERE (t.ordered, t.selector, t.proxied, t.only_own_keys) <> (@ordered, @selecto
 WITH moved AS (
     DELETE FROM ONLY txsvc.senders WHERE topic IS NOT NULL RETURNING *
 )
-INSERT INTO txsvc.sending (topic, sender, until, places, routes, brokers, queues, selectors, reasons)
-SELECT topic, sender, until, places, routes, brokers, queues, selectors, reasons
+INSERT INTO txsvc.sending (topic, sender, until, seqs, routes, brokers, queues, selectors, reasons)
+SELECT topic, sender, until, seqs, routes, brokers, queues, selectors, reasons
 FROM moved
 WHERE topic NOT IN (SELECT topic FROM txsvc.sending_topics());
 
@@ -58,8 +58,8 @@ WHERE topic NOT IN (SELECT topic FROM txsvc.sending_topics());
 WITH batch_lease AS (
     INSERT INTO txsvc.senders (topic) VALUES (@name) ON CONFLICT (topic) DO NOTHING
 )
-INSERT INTO txsvc.topics (name, ordered, selector, line_seed, proxied, only_own_keys)
-VALUES (@name, @ordered, @selector, @line_seed, @proxied, @only_own_keys)
+INSERT INTO txsvc.topics (name, ordered, selector, key_seed, proxied, only_own_keys)
+VALUES (@name, @ordered, @selector, @key_seed, @proxied, @only_own_keys)
 ON CONFLICT (name) DO NOTHING;
 
 
@@ -97,5 +97,5 @@ WITH topics AS (
 SELECT array_agg(name ORDER BY name)
 FROM topics AS t
 WHERE now() - interval '1 minute' > least(
-    (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1),
+    (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY seq LIMIT 1),
     (SELECT min(deliver_at) FROM txsvc.transactions WHERE delivery = 'scheduled' AND topic = t.name));

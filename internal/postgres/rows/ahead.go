@@ -19,10 +19,10 @@ import (
 // LockKeys is the first statement after BEGIN in a transaction that takes
 // sequence numbers of ordered keys. It locks these keys. Its argument comes from
 // SortedLocks.
-const LockKeys = `SELECT txsvc.take_line(line) FROM unnest($1::bigint[]) AS line`
+const LockKeys = `SELECT txsvc.lock_key(key) FROM unnest($1::bigint[]) AS key`
 
 // lockKey is LockKeys for the usual case of one key, which needs no array.
-const lockKey = `SELECT txsvc.take_line($1)`
+const lockKey = `SELECT txsvc.lock_key($1)`
 
 // LockKeysStatement returns the cheapest statement that takes the locks, and its
 // argument.
@@ -55,7 +55,7 @@ func SortedLocks(keys []OrderedKey) []int64 {
 
 // KeyLock returns the advisory lock of an ordered key. Keys with the same hash share a
 // lock, so their transactions sometimes wait without need. The function
-// txsvc.line_lock computes the same key, starting from KeySeed.
+// txsvc.key_lock computes the same key, starting from KeySeed.
 func KeyLock(topic, shardKey string) int64 { return keyHash(topic, shardKey) }
 
 // KeySeed is the hash of a topic alone, with which the hashes of all its keys

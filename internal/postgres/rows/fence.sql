@@ -45,7 +45,7 @@ UPDATE txsvc.transactions t
 SET ({decided_columns}) = ({decided_values}),
     outbox = @outbox,
     ordered = @ordered,
-    line = CASE WHEN @ordered THEN nextval('txsvc.line') END
+    seq = CASE WHEN @ordered THEN nextval('txsvc.seq') END
 WHERE id = @id AND {is_unfenced(t)}
 RETURNING decided_at;
 

@@ -174,7 +174,7 @@ func (s shape) text() *Text {
 	}
 	if s.ordered {
 		add("ordered", "true")
-		add("line", "nextval('txsvc.line')") // its sequence number
+		add("seq", "nextval('txsvc.seq')") // its sequence number
 	}
 
 	t.Columns = strings.Join(columns, ", ")

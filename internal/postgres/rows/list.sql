@@ -118,24 +118,24 @@ ORDER BY p.created_at DESC, {published_id} DESC LIMIT @limit;
 
 -- name: listByDueTime
 -- Walks through the first @rows scheduled messages after a position, whose @id is
--- the column line. It returns the first matches, and the row at which a full walk
+-- the column seq. It returns the first matches, and the row at which a full walk
 -- has ended.
 WITH walk AS MATERIALIZED (
-    SELECT t.*, row_number() OVER (ORDER BY t.deliver_at, t.line) AS n
+    SELECT t.*, row_number() OVER (ORDER BY t.deliver_at, t.seq) AS n
     -- txsvc.senders also has the topics that were retired.
     FROM (SELECT topic FROM txsvc.sending_topics() UNION SELECT topic FROM ONLY txsvc.senders) AS s, LATERAL (
-        SELECT id, tenant, shard_key, topic, tag, created_at, requested_at, deliver_at, line,
+        SELECT id, tenant, shard_key, topic, tag, created_at, requested_at, deliver_at, seq,
             {allows(@shard_key, shard_key)} AND (@key::text IS NULL OR (@key = ANY (keys)) IS TRUE)
                 AND {allows(@tenant, coalesce(tenant, ''))}
                 AND created_at > @after AND created_at < @before AS matches
         FROM txsvc.transactions
         WHERE delivery = 'scheduled' AND topic = s.topic COLLATE "C"
-            AND (deliver_at, line) > (coalesce(@at::timestamptz, '-infinity'), coalesce(@id::text::bigint, 0))
-        ORDER BY deliver_at, line LIMIT @rows) AS t
+            AND (deliver_at, seq) > (coalesce(@at::timestamptz, '-infinity'), coalesce(@id::text::bigint, 0))
+        ORDER BY deliver_at, seq LIMIT @rows) AS t
     WHERE {allows(@topic, s.topic)} AND {allows_any(@topics, s.topic)}
-    ORDER BY t.deliver_at, t.line LIMIT @rows)
+    ORDER BY t.deliver_at, t.seq LIMIT @rows)
 SELECT id, coalesce(tenant, ''), shard_key, topic, tag, created_at, coalesce(requested_at, deliver_at),
-    deliver_at, line, matches,
+    deliver_at, seq, matches,
     (SELECT count(*) FROM walk WHERE matches) AS remaining,
     (SELECT count(*) < @rows FROM walk) AS is_exact
 FROM walk WHERE matches OR n = @rows

@@ -125,7 +125,7 @@ func parked(e *pgtest.Env, first, last int) {
 	e.Exec(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker,
 		queue_id, selector, reason, uniq_key,
 			commit_log_offset, queue_offset, body, created_at, decided_at, lease_until, last_error, outbox,
-			ordered, line)
+			ordered, seq)
 		SELECT 'p-' || n, CASE WHEN n % 2 = 0 THEN 'even' ELSE 'odd' END, 'committed', 'pending', 'k', 't',
 			'', 'broker-a', 0, '', '', n::text, -1, -1, '{}',
 			$3::timestamptz + n * interval '1 s', now(), 'infinity', 'too large', n % 3 = 0, n % 5 = 0, n

@@ -12,16 +12,16 @@ redelivered AS (
         lease_until = CASE WHEN NOT {has_no_queue(t)} THEN clock_timestamp() END,
         body = CASE WHEN NOT {has_no_queue(t)} THEN t.body END,
         parent = CASE WHEN NOT {has_no_queue(t)} THEN t.parent END,
-        line = CASE WHEN NOT {has_no_queue(t)} THEN t.line END,
+        seq = CASE WHEN NOT {has_no_queue(t)} THEN t.seq END,
         ordered = t.ordered AND NOT {has_no_queue(t)}
     WHERE {condition}
     RETURNING t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered),
 
 -- This step still sees the rows as they were before the UPDATE.
 published_again AS (
-    INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+    INSERT INTO txsvc.published (topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
-    SELECT t.topic, coalesce(t.line, nextval('txsvc.line')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant,
+    SELECT t.topic, coalesce(t.seq, nextval('txsvc.seq')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant,
         t.shard_key, nullif(t.tag, ''), t.keys, t.properties, t.traceparent, t.selector_arg, t.body, t.created_at
     FROM txsvc.transactions t JOIN redelivered USING (id)
     WHERE {has_no_queue(t)}

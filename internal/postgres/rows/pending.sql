@@ -28,8 +28,8 @@ WITH fronts AS (
     FROM {all_topics_or({published_topics(0)})} AS t, LATERAL (
         SELECT count(*) AS seen, min(created_at) AS oldest
         FROM (SELECT created_at FROM txsvc.published
-            WHERE topic = t.name AND n > coalesce((@topic_floors::jsonb -> t.name)::bigint, 0)
-            ORDER BY n LIMIT 10000) AS p) AS p),
+            WHERE topic = t.name AND seq > coalesce((@topic_floors::jsonb -> t.name)::bigint, 0)
+            ORDER BY seq LIMIT 10000) AS p) AS p),
 
 sample AS (
     SELECT 400.0 / greatest(400, pg_relation_size('txsvc.published') / current_setting('block_size')::int) AS share),

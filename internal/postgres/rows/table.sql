@@ -26,7 +26,7 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
 -- The messages p with a sequence number. txsvc.published has no index on ids, so a
 -- message is found by the sequence number in its id; see seqOf. With a plain join,
 -- PostgreSQL may read the whole backlog.
-txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = {seq} LIMIT 1) AS p
+txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND seq = {seq} LIMIT 1) AS p
 
 -- macro: published_id
 coalesce(p.id, p.uniq_key)

@@ -32,7 +32,7 @@ type dueMessage struct {
 type batch struct {
 	topic   string
 	ids     []string
-	numbers []int64 // the column line of each message
+	numbers []int64 // the column seq of each message
 	locks   []int64 // the key lock of each message; 0 in a topic without order
 	keys    map[int64]bool
 	ordered bool

@@ -110,7 +110,7 @@ func TestCancelMarkerGivesNoRight(t *testing.T) {
 
 	tx := e.begin(pgx.ReadCommitted)
 	defer func() { _ = tx.Rollback(t.Context()) }()
-	_, err := tx.Exec(t.Context(), `SELECT txsvc.swap_cancel_note('r', true); SET LOCAL ROLE `+role+`;
+	_, err := tx.Exec(t.Context(), `SELECT txsvc.swap_cancel_marker('r', true); SET LOCAL ROLE `+role+`;
 		SELECT txsvc.schedule('lines', 'k', 'new', now(), id => 'r')`)
 
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); !ok || refusal.Code != "TX028" {

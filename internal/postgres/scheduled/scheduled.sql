@@ -1,5 +1,5 @@
 -- The statements that find and release due messages. They run with
--- postgres.FixedPlans. A position is a pair (deliver_at, line) in the index
+-- postgres.FixedPlans. A position is a pair (deliver_at, seq) in the index
 -- transactions_scheduled.
 
 
@@ -13,26 +13,26 @@ SELECT topic FROM {scheduled_topics} AS t;
 SELECT t.name, statement_timestamp(), (
     SELECT deliver_at FROM txsvc.transactions
     WHERE delivery = 'scheduled' AND topic = t.name
-        AND (deliver_at, line) > (t.deliver_at, t.line)
+        AND (deliver_at, seq) > (t.deliver_at, t.seq)
         AND deliver_at < coalesce(statement_timestamp() + @look_ahead::interval, 'infinity')
-    ORDER BY deliver_at, line LIMIT 1
+    ORDER BY deliver_at, seq LIMIT 1
 )
-FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name, deliver_at, line);
+FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name, deliver_at, seq);
 
 
 -- name: selectDue
 -- Returns up to @limit due messages behind the position of each topic. octet_length
 -- does not read the bodies.
 SELECT t.name, due.*
-FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name, deliver_at, line),
+FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name, deliver_at, seq),
     LATERAL (
-        SELECT id, shard_key, deliver_at, line, coalesce(octet_length(body), 0),
+        SELECT id, shard_key, deliver_at, seq, coalesce(octet_length(body), 0),
             (SELECT ordered FROM txsvc.topics WHERE name = t.name) IS TRUE
         FROM txsvc.transactions
         WHERE delivery = 'scheduled' AND topic = t.name
-            AND (deliver_at, line) > (t.deliver_at, t.line)
+            AND (deliver_at, seq) > (t.deliver_at, t.seq)
             AND deliver_at <= statement_timestamp()
-        ORDER BY deliver_at, line LIMIT @limit
+        ORDER BY deliver_at, seq LIMIT @limit
     ) AS due;
 
 
@@ -41,7 +41,7 @@ FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name,
 -- The busy keys are NULL if another replica works on the topic, because two
 -- replicas would keep finding each other's locks. 7819003 is the class of the
 -- topics' advisory locks.
-{release(CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext(@topic)) THEN txsvc.try_lines(@key_locks) END)};
+{release(CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext(@topic)) THEN txsvc.try_lock_keys(@key_locks) END)};
 
 -- name: releaseLockedKey
 -- Releases messages of a key whose lock the transaction has already.
@@ -49,7 +49,7 @@ FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name,
 
 -- macro: release(busy_keys)
 -- Turns scheduled messages into published ones, in the order of @ids. @locks has
--- the lock of each message's key, and @numbers its column line, which changes
+-- the lock of each message's key, and @numbers its column seq, which changes
 -- when the message is replaced.
 --
 -- It returns the busy keys, and the number of released messages. If the busy
@@ -66,17 +66,17 @@ locked AS MATERIALIZED (
         LATERAL (
             SELECT ctid AS address, selector_arg, body FROM txsvc.transactions
             WHERE id = m.id AND m.lock <> ALL ((SELECT busy_keys FROM topic)::bigint[])
-                AND {unindexed(delivery)} = 'scheduled' AND line = m.number AND deliver_at <= clock_timestamp()
+                AND {unindexed(delivery)} = 'scheduled' AND seq = m.number AND deliver_at <= clock_timestamp()
             FOR NO KEY UPDATE SKIP LOCKED
         ) AS t
 ),
 placed AS MATERIALIZED (
-    SELECT *, nextval('txsvc.line') AS seq, clock_timestamp() AS at FROM locked
+    SELECT *, nextval('txsvc.seq') AS seq, clock_timestamp() AS at FROM locked
 ),
 reserved AS (
     -- From now on, the row only reserves the message's id.
     UPDATE txsvc.transactions AS t
-    SET delivery = 'pending', decided_at = p.at, line = NULL, selector_arg = NULL, body = NULL,
+    SET delivery = 'pending', decided_at = p.at, seq = NULL, selector_arg = NULL, body = NULL,
         uniq_key = txsvc.message_id((SELECT origin FROM topic), p.seq, p.at AT TIME ZONE 'UTC')
     FROM placed AS p
     WHERE t.ctid = p.address
@@ -85,7 +85,7 @@ reserved AS (
 ),
 published AS (
     INSERT INTO txsvc.published (
-        topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+        topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
     SELECT
         topic, seq, uniq_key, id, true, @ordered, parent, tenant, shard_key,

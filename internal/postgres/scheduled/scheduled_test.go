@@ -52,7 +52,7 @@ func (e *env) release() (wait time.Duration) {
 // published returns the bodies of the published messages, in the order of their
 // sequence numbers.
 func (e *env) published() string {
-	return pgtest.Value[string](e.Env, `SELECT coalesce(string_agg(convert_from(body, 'UTF8'), ' ' ORDER BY n), '')
+	return pgtest.Value[string](e.Env, `SELECT coalesce(string_agg(convert_from(body, 'UTF8'), ' ' ORDER BY seq), '')
 		FROM txsvc.published`)
 }
 

@@ -47,7 +47,7 @@ func TestTopicsShareATransaction(t *testing.T) {
 		}
 
 		inOrder := e.Count(`(SELECT FROM txsvc.published GROUP BY topic
-			HAVING string_agg(body, ' ' ORDER BY n) = 'first second' AND bool_and(ordered = (topic ~ '[02468]$'))) AS topics`)
+			HAVING string_agg(body, ' ' ORDER BY seq) = 'first second' AND bool_and(ordered = (topic ~ '[02468]$'))) AS topics`)
 		if inOrder != topics {
 			t.Errorf("got %d topics with both messages in order, want %d", inOrder, topics)
 		}

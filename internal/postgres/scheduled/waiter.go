@@ -98,7 +98,7 @@ func (w *lockWaiter) lockAndRelease(ctx context.Context, b *batch, timeout time.
 
 	queries := &pgx.Batch{}
 	queries.Queue(setTimeouts, strconv.FormatInt(timeout.Milliseconds(), 10), strconv.FormatInt(limit.Milliseconds(), 10))
-	queries.Queue(`SELECT txsvc.take_line($1)`, b.locks[0])
+	queries.Queue(`SELECT txsvc.lock_key($1)`, b.locks[0])
 	queueSettings(queries)
 	queries.Queue(releaseLockedKey, b.args()).QueryRow(func(row pgx.Row) error { return row.Scan(nil, &released) })
 

@@ -75,7 +75,7 @@ txsvc.sending WHERE topic = {topic} ORDER BY batch DESC LIMIT 1
 
 -- macro: is_idle
 -- For a row of txsvc.sending: no process is sending messages of the topic.
-(places IS NULL)
+(seqs IS NULL)
 
 -- macro: topics_in(table, column, condition)
 -- A subquery with the topics that have rows, each with the highest value of the
@@ -93,7 +93,7 @@ SELECT * FROM found)
 
 -- macro: published_topics(floor)
 -- The topics that have a published message above a sequence number; see postgres.Floors.
-{topics_in(txsvc.published, n, n > {floor})}
+{topics_in(txsvc.published, seq, seq > {floor})}
 
 -- macro: scheduled_topics
 {topics_in(txsvc.transactions, deliver_at, delivery = 'scheduled')}
@@ -110,9 +110,9 @@ FROM {published_topics(0)} AS t WHERE {scans})
 -- FLOORS
 
 -- macro: floors_origin
--- Changes when the server restarts, or when the sequence txsvc.line starts over.
+-- Changes when the server restarts, or when the sequence txsvc.seq starts over.
 -- Sequence numbers may then be given out again; see postgres.Floors.
-concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line'))
+concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.seq'))
 
 -- macro: row_floors_hold(revision)
 -- No row of txsvc.transactions was put below the floors since they were found;

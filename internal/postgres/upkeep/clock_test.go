@@ -39,7 +39,7 @@ func TestSetBack(t *testing.T) {
 			now() - interval '1 s')`)
 	e.Exec(`INSERT INTO txsvc.topic_queues (topic, queues, in_use_from)
 		VALUES ('moved', '{}', now() + interval '205 s')`)
-	e.Exec(`INSERT INTO txsvc.sending (topic, places, until) VALUES ('published', '{1}', now() + interval '208 s')`)
+	e.Exec(`INSERT INTO txsvc.sending (topic, seqs, until) VALUES ('published', '{1}', now() + interval '208 s')`)
 	e.Exec(`INSERT INTO txsvc.brokers (broker, run, noticed_at, seen_at, known_since)
 		VALUES ('a', '1', now() + interval '200 s', now(), now() + interval '190 s')`)
 

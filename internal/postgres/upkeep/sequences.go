@@ -18,10 +18,10 @@ import (
 // it to a million above the highest number in use if it is behind. The gap is
 // for numbers that other sessions take while the statement runs.
 var allSequences = []struct{ name, raise string }{
-	{"txsvc.line", `SELECT setval('txsvc.line', h.n + 1000000)
-		FROM txsvc.line AS s, LATERAL (SELECT (SELECT greatest(
-			(SELECT max(line) FROM txsvc.transactions WHERE delivery = 'pending' AND ordered),
-			(SELECT max(n) FROM txsvc.published))) AS n) AS h
+	{"txsvc.seq", `SELECT setval('txsvc.seq', h.n + 1000000)
+		FROM txsvc.seq AS s, LATERAL (SELECT (SELECT greatest(
+			(SELECT max(seq) FROM txsvc.transactions WHERE delivery = 'pending' AND ordered),
+			(SELECT max(seq) FROM txsvc.published))) AS n) AS h
 		WHERE h.n > s.last_value OR h.n = s.last_value AND NOT s.is_called`},
 	{"txsvc.audit_id_seq", `SELECT setval('txsvc.audit_id_seq', h.n + 1000000)
 		FROM txsvc.audit_id_seq AS s, LATERAL (SELECT (SELECT max(id) FROM txsvc.audit) AS n) AS h
@@ -52,7 +52,7 @@ type Sequences struct {
 	db     *postgres.DB
 	log    *slog.Logger
 	raised bool  // the sequences were raised at least once
-	last   int64 // value of the sequence txsvc.line at the last check
+	last   int64 // value of the sequence txsvc.seq at the last check
 
 	checked atomic.Bool // see WereChecked
 }
@@ -72,7 +72,7 @@ func (k *Sequences) Run(ctx context.Context) {
 }
 
 // Check raises the sequences at the first call, and whenever the sequence
-// txsvc.line is lower than at the previous call.
+// txsvc.seq is lower than at the previous call.
 func (k *Sequences) Check(ctx context.Context) error {
 	err := k.check(ctx)
 	if err == nil || sessions.IsDenied(err) {
@@ -105,7 +105,7 @@ func (k *Sequences) check(ctx context.Context) error {
 }
 
 func (k *Sequences) lastSeq(ctx context.Context) (int64, error) {
-	now, err := postgres.Value[int64](ctx, k.db, `SELECT last_value FROM txsvc.line`)
+	now, err := postgres.Value[int64](ctx, k.db, `SELECT last_value FROM txsvc.seq`)
 	return now, postgres.Wrap(err, "reading the last sequence number")
 }
 

@@ -13,8 +13,8 @@ import (
 // numbers has the columns that use a sequence, by its name. A new sequence of
 // the schema has to be added here and in the package.
 var numbers = map[string]string{
-	"txsvc.line": `greatest(
-		(SELECT max(line) FROM txsvc.transactions), (SELECT max(n) FROM txsvc.published))`,
+	"txsvc.seq": `greatest(
+		(SELECT max(seq) FROM txsvc.transactions), (SELECT max(seq) FROM txsvc.published))`,
 	"txsvc.audit_id_seq":           `max(id) FROM txsvc.audit`,
 	"txsvc.history_n_seq":          `max(n) FROM txsvc.history`,
 	"txsvc.migrations_core_id_seq": `max(id) FROM txsvc.migrations_core`,
@@ -24,12 +24,12 @@ var numbers = map[string]string{
 func fill(e *pgtest.Env) {
 	e.Exec(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker,
 		queue_id, selector, reason,
-			uniq_key, commit_log_offset, queue_offset, created_at, decided_at, lease_until, outbox, ordered, line)
+			uniq_key, commit_log_offset, queue_offset, created_at, decided_at, lease_until, outbox, ordered, seq)
 		SELECT 'tx-' || n, 'orders', 'committed', 'pending', 'k', 't', '', 'broker-a', 0, '', '', n, -1,
-			-1, now(), now(), now(), true, true, nextval('txsvc.line')
+			-1, now(), now(), now(), true, true, nextval('txsvc.seq')
 		FROM generate_series(1, 50) AS n;
-		INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
-			SELECT 't', nextval('txsvc.line'), n, false, true, 'k', '', now() FROM generate_series(1, 5) AS n;
+		INSERT INTO txsvc.published (topic, seq, uniq_key, reserved, ordered, shard_key, body, created_at)
+			SELECT 't', nextval('txsvc.seq'), n, false, true, 'k', '', now() FROM generate_series(1, 5) AS n;
 		INSERT INTO txsvc.audit (request_id, remote, action, outcome)
 		SELECT '', '', '', 'done' FROM generate_series(1, 50);
 		INSERT INTO txsvc.history (transaction_id, event)

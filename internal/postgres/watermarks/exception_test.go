@@ -118,7 +118,7 @@ func TestSlowTransactionHoldsUpNoOther(t *testing.T) {
 		}
 	}
 
-	if n := e.Count(`txsvc.producers WHERE settled_before = $1`, a.CreatedAt); n != 1 {
+	if n := e.Count(`txsvc.producers WHERE ended_before = $1`, a.CreatedAt); n != 1 {
 		t.Error("the half message of the exception may be fenced")
 	}
 
@@ -136,7 +136,7 @@ func TestSlowTransactionHoldsUpNoOther(t *testing.T) {
 		t.Errorf("the time of a later message is not known: %s", got)
 	}
 	if n := e.Count(`txsvc.producers
-		WHERE exceptions IS NULL AND visible_before = passed_before AND settled_before > $1`, a.CreatedAt); n != 1 {
+		WHERE exceptions IS NULL AND visible_before = passed_before AND ended_before > $1`, a.CreatedAt); n != 1 {
 		t.Error("something is left of the exception")
 	}
 
@@ -345,7 +345,7 @@ func TestExceptionsBesideTheVersionBefore(t *testing.T) {
 				WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before)
 			FROM txsvc.transactions t WHERE id = $1`
 		oldFlush = `UPDATE txsvc.producers SET seen_at = clock_timestamp(), visible_before = $2,
-				settled_before = $2, ceiling = $2::timestamptz + interval '2 s'
+				ended_before = $2, ceiling = $2::timestamptz + interval '2 s'
 			WHERE prefix = $1`
 		oldAdopt = `UPDATE txsvc.transactions
 			SET delivery = 'pending', attempts = 1, lease_until = decided_at + interval '8 s'
@@ -377,7 +377,7 @@ func TestExceptionsBesideTheVersionBefore(t *testing.T) {
 		}
 	}
 
-	e.Exec(`INSERT INTO txsvc.producers (prefix, format, visible_before, settled_before, ceiling)
+	e.Exec(`INSERT INTO txsvc.producers (prefix, format, visible_before, ended_before, ceiling)
 		VALUES ($1, 2, now(), now(), now())`, old)
 	e.Exec(`UPDATE txsvc.transactions SET uniq_key = $1 || right(uniq_key, 12) WHERE id = 'later'`, old)
 	e.Exec(oldFlush, old, later.CreatedAt)

@@ -43,7 +43,7 @@ func TestOwnHalf(t *testing.T) {
 	own(false, "tx-2", a.Half.UniqKey, "one that the row of another id names")
 	own(false, "tx-1", pgtest.SameRequest(a).Half.UniqKey, "one of an unknown process with an id that is known")
 
-	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, line_seed, origin) VALUES ('t', false, '', 0, '\x0123456789ab')`)
+	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, key_seed, origin) VALUES ('t', false, '', 0, '\x0123456789ab')`)
 	own(true, "tx-2", "0123456789AB00000000"+rest, "a published one, which has no row yet, or none any more")
 
 	fencedOne := pgtest.SameRequest(a)
@@ -108,7 +108,7 @@ func TestLateFlush(t *testing.T) {
 	want := func(what string, visible, ended, ceiling int) {
 		t.Helper()
 		if n := e.Count(`txsvc.producers
-			WHERE prefix = $1 AND visible_before = $2 AND settled_before = $3 AND ceiling = $4
+			WHERE prefix = $1 AND visible_before = $2 AND ended_before = $3 AND ceiling = $4
 			AND passed_before = $2::timestamptz + interval '5 s' AND exceptions = ARRAY[$2]`,
 			prefix, at(visible), at(ended), at(ceiling)); n != 1 {
 			t.Errorf("%s: the watermark is not %d, %d, %d", what, visible, ended, ceiling)
@@ -138,7 +138,7 @@ func TestForgetKeepsWhatIsLeft(t *testing.T) {
 	pgtest.WantKind(t, e.Store.Run(t.Context(), a), txn.OutcomeCommitted)
 	e.Exec(`UPDATE txsvc.transactions
 		SET delivery = 'tracked', lease_until = NULL, decided_at = now() - interval '31 days'`)
-	e.Exec(`INSERT INTO txsvc.producers (prefix, format, seen_at, visible_before, settled_before, ceiling)
+	e.Exec(`INSERT INTO txsvc.producers (prefix, format, seen_at, visible_before, ended_before, ceiling)
 		VALUES ($1, 2, now() - interval '31 days', $2::timestamptz, $2, $2::timestamptz + interval '1 s')`,
 		txn.ProducerOf(a.Half.UniqKey), a.CreatedAt)
 

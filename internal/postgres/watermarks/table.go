@@ -59,7 +59,7 @@ func (t table) Write(ctx context.Context, prefix string, w Watermark) (tracks bo
 	args := stmt.Args{
 		"prefix":         prefix,
 		"visible_before": w.VisibleBefore,
-		"settled_before": w.EndedBefore,
+		"ended_before":   w.EndedBefore,
 		"passed_before":  w.PassedBefore,
 		"ceiling":        w.Ceiling,
 		"exceptions":     w.Exceptions,
@@ -157,7 +157,7 @@ func (t table) OwnHalf(ctx context.Context, prefix, id, uniqKey string) (bool, e
 // underWay returns whether a living process may still work on an attempt that
 // began at the given time or before.
 var underWay = stmt.New(`SELECT EXISTS (SELECT FROM txsvc.producers
-	WHERE prefix = @prefix AND settled_before <= @began_by AND seen_at > clock_timestamp() - @lease::interval)`)
+	WHERE prefix = @prefix AND ended_before <= @began_by AND seen_at > clock_timestamp() - @lease::interval)`)
 
 // UnderWay implements Database.
 func (t table) UnderWay(ctx context.Context, prefix string, by time.Time) (bool, error) {

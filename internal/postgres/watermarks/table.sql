@@ -22,13 +22,13 @@ delivery = 'tracked' AND {producer_of(t)} = @prefix
 -- Writes the first watermark of a process, or the first after watermarks were lost.
 -- It never lowers a value, because the database may execute a write that timed out
 -- after later writes.
-INSERT INTO txsvc.producers AS p (prefix, format, visible_before, settled_before, ceiling, passed_before, exceptions)
-VALUES (@prefix, 2, @visible_before, @settled_before, @ceiling, @passed_before, @exceptions)
+INSERT INTO txsvc.producers AS p (prefix, format, visible_before, ended_before, ceiling, passed_before, exceptions)
+VALUES (@prefix, 2, @visible_before, @ended_before, @ceiling, @passed_before, @exceptions)
 ON CONFLICT (prefix) DO UPDATE
 SET format = 2,
     seen_at = clock_timestamp(),
     visible_before = greatest(p.visible_before, @visible_before),
-    settled_before = greatest(p.settled_before, @settled_before),
+    ended_before = greatest(p.ended_before, @ended_before),
     ceiling = greatest(p.ceiling, @ceiling),
     passed_before = CASE WHEN p.ceiling > @ceiling THEN p.passed_before ELSE @passed_before END,
     exceptions = CASE WHEN p.ceiling > @ceiling THEN p.exceptions ELSE @exceptions END
@@ -40,7 +40,7 @@ RETURNING {all_understand_tracking};
 -- Their ceilings tell them apart, because the watermark itself does not move while
 -- an attempt holds it back.
 UPDATE txsvc.producers
-SET seen_at = clock_timestamp(), visible_before = @visible_before, settled_before = @settled_before,
+SET seen_at = clock_timestamp(), visible_before = @visible_before, ended_before = @ended_before,
     ceiling = @ceiling, passed_before = @passed_before, exceptions = @exceptions
 WHERE prefix = @prefix AND ceiling = ANY (@earlier_ceilings)
 RETURNING {all_understand_tracking};

@@ -68,7 +68,7 @@ func (d *database) inspectSchema(ctx context.Context) error {
 	var table bool
 	err := d.pool.QueryRow(ctx, `SELECT to_regclass('txsvc.transactions') IS NOT NULL,
 		EXISTS (SELECT FROM pg_attribute
-			WHERE attrelid = to_regclass('txsvc.transactions') AND attname = 'line' AND NOT attisdropped),
+			WHERE attrelid = to_regclass('txsvc.transactions') AND attname = 'seq' AND NOT attisdropped),
 		to_regclass('txsvc.current') IS NOT NULL,
 		to_regclass('txsvc.history') IS NOT NULL`).
 		Scan(&table, &d.hasLineColumn, &d.tracked, &d.hasHistory)
@@ -84,7 +84,7 @@ func (d *database) inspectSchema(ctx context.Context) error {
 	case !table:
 		return errors.New("the database has no table txsvc.transactions: is it the one that the service uses?")
 	case d.hasLineColumn:
-		d.columns += ", line"
+		d.columns += ", seq"
 	default:
 		d.columns += ", null::bigint"
 	}

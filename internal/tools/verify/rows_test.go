@@ -27,7 +27,7 @@ func TestRowsOfTheRunAreRead(t *testing.T) {
 	insert := func(first string, count int) {
 		_, err := conn.Exec(t.Context(), `INSERT INTO txsvc.transactions (id, kind, state, delivery,
 				shard_key, topic, tag, keys, properties, broker, queue_id,
-				selector, reason, uniq_key, commit_log_offset, queue_offset, result, created_at, line)
+				selector, reason, uniq_key, commit_log_offset, queue_offset, result, created_at, seq)
 			SELECT $1 || lpad(n::text, 9, '0'), 'k.one', 'committed',
 				CASE WHEN n < 7 THEN 'pending' ELSE 'delivered' END, 's', 'topic', '', ARRAY['a', 'b'],
 				'{"verify": "of-1"}', 'broker-a', 3, 'hash', 'r', '', 0, 0, '{"x":1}', now(), n
@@ -146,7 +146,7 @@ func assertChangesAreRead(t *testing.T, conn *pgx.Conn, d *database, p *plan) {
 // dropLine drops the column "line", which older versions of the schema do not have.
 func dropLine(t *testing.T, conn *pgx.Conn) {
 	t.Helper()
-	if _, err := conn.Exec(t.Context(), `ALTER TABLE txsvc.transactions DROP COLUMN line CASCADE`); err != nil {
+	if _, err := conn.Exec(t.Context(), `ALTER TABLE txsvc.transactions DROP COLUMN seq CASCADE`); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -38,19 +38,19 @@ checked AS (
 
         CASE WHEN outbox AND state = 'committed' AND (commit_log_offset, queue_offset) <> (-1, -1) THEN 'outbox' END,
         CASE WHEN stage IN ('pending', 'tracked', 'delivered') AND broker = '' THEN 'queue' END,
-        CASE WHEN stage IN ('pending', 'parked') AND ordered AND line IS NULL THEN 'line' END,
+        CASE WHEN stage IN ('pending', 'parked') AND ordered AND seq IS NULL THEN 'seq' END,
 
         -- A published message has no result that could stand in for its body.
         CASE WHEN stage IN ('scheduled', 'pending', 'parked') AND kind = 'txsvc.publish' AND body IS NULL
             THEN 'body' END,
 
         CASE WHEN stage = 'scheduled'
-            AND (kind <> 'txsvc.publish' OR broker <> '' OR ordered OR deliver_at IS NULL OR line IS NULL)
+            AND (kind <> 'txsvc.publish' OR broker <> '' OR ordered OR deliver_at IS NULL OR seq IS NULL)
             THEN 'scheduled' END,
 
         -- An ordered reservation would block its own message.
         CASE WHEN stage = 'reservation'
-            AND (kind <> 'txsvc.publish' OR broker <> '' OR ordered OR line IS NOT NULL OR body IS NOT NULL)
+            AND (kind <> 'txsvc.publish' OR broker <> '' OR ordered OR seq IS NOT NULL OR body IS NOT NULL)
             THEN 'reservation' END
     ], NULL) AS rules
     FROM staged OFFSET 0),
@@ -74,11 +74,11 @@ broken (rule, example) AS (
 
     -- A key's rows lie in both tables, and each of its sequence numbers has one message.
     UNION ALL
-    SELECT 'place', min(id)
+    SELECT 'same_seq', min(id)
     FROM (
-        SELECT id, topic, shard_key, line FROM txsvc.transactions WHERE delivery = 'pending' AND ordered
+        SELECT id, topic, shard_key, seq FROM txsvc.transactions WHERE delivery = 'pending' AND ordered
         UNION ALL
-        SELECT coalesce(id, uniq_key), topic, shard_key, n FROM txsvc.published WHERE ordered) AS waiting
-    GROUP BY topic, shard_key, line HAVING count(line) > 1)
+        SELECT coalesce(id, uniq_key), topic, shard_key, seq FROM txsvc.published WHERE ordered) AS waiting
+    GROUP BY topic, shard_key, seq HAVING count(seq) > 1)
 
 SELECT rule, count(*), min(example) FROM broken GROUP BY rule ORDER BY rule

@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { os.Exit(stacktest.With(m).Run()) }
 
 // wholeRows has a row in each state. The SQL functions write some of them.
 const wholeRows = `
-	INSERT INTO txsvc.topics (name, ordered, selector, line_seed) VALUES ('t', true, 'hash', 0);
+	INSERT INTO txsvc.topics (name, ordered, selector, key_seed) VALUES ('t', true, 'hash', 0);
 	SELECT txsvc.publish('t', 'k', 'x'), txsvc.publish('t', 'k', 'x', id => 'reservation'),
 		txsvc.schedule('t', 'k', 'x', interval '1 day', id => 'scheduled'),
 		txsvc.cancel(txsvc.schedule('t', 'k', 'x', interval '1 day', id => 'cancelled'));
@@ -34,7 +34,7 @@ const wholeRows = `
 	UPDATE txsvc.transactions SET abandoned = true, fenced = '{fence}' WHERE id = 'fence';
 	UPDATE txsvc.transactions SET rejection = '{}' WHERE id = 'rolled back';
 	UPDATE txsvc.transactions SET decided_at = NULL, expires_at = now() WHERE id = 'prepared';
-	UPDATE txsvc.transactions SET ordered = true, line = nextval('txsvc.line'), fenced = '{earlier}' WHERE id = 'pending';
+	UPDATE txsvc.transactions SET ordered = true, seq = nextval('txsvc.seq'), fenced = '{earlier}' WHERE id = 'pending';
 	UPDATE txsvc.transactions SET delivered_at = now() WHERE id = 'delivered';
 	INSERT INTO txsvc.prepared (id, kind, expires_at, due_at) VALUES ('prepared', 'orders', now(), now())`
 
@@ -74,22 +74,22 @@ var breaks = map[string][]string{
 	},
 	"outbox": {change("pending", "outbox = true")},
 	"queue":  {change("pending", "broker = ''")},
-	"line":   {change("pending", "line = NULL")},
+	"seq":    {change("pending", "seq = NULL")},
 	"body":   {change("scheduled", "body = NULL"), change("parked", "kind = 'txsvc.publish'")},
 	"scheduled": {
 		change("scheduled", "kind = 'orders'"), change("scheduled", "broker = 'a'"), change("scheduled", "ordered = true"),
-		change("scheduled", "deliver_at = NULL"), change("scheduled", "line = NULL"),
+		change("scheduled", "deliver_at = NULL"), change("scheduled", "seq = NULL"),
 	},
 	"reservation": {
 		change("reservation", "kind = 'orders'"), change("reservation", "broker = 'a'"), change("reservation", "body = ''"),
-		change("reservation", "ordered = true"), change("reservation", "line = 0"),
+		change("reservation", "ordered = true"), change("reservation", "seq = 0"),
 	},
 	"reserved": {
 		`DELETE FROM txsvc.published`, `DELETE FROM txsvc.transactions WHERE id = 'reservation'`,
 		change("reservation", "uniq_key = 'another'"),
 	},
 	"prepared": {`DELETE FROM txsvc.prepared`, `DELETE FROM txsvc.transactions WHERE id = 'prepared'`},
-	"place":    {change("pending", "line = (SELECT min(n) FROM txsvc.published)")},
+	"same_seq": {change("pending", "seq = (SELECT min(seq) FROM txsvc.published)")},
 }
 
 func TestEachRuleCanFail(t *testing.T) {
@@ -173,10 +173,10 @@ func TestHarnessChecksAfterTheTest(t *testing.T) {
 	t.Run("broken", func(t *testing.T) {
 		r.TB = t
 		invariants.Waive(t, "it shows that a waiver covers only its rule", "queue")
-		connect(t, stacktest.NewMigrated(r), wholeRows+";"+change("pending", "line = NULL, broker = ''"))
+		connect(t, stacktest.NewMigrated(r), wholeRows+";"+change("pending", "seq = NULL, broker = ''"))
 	})
 
-	want := []string{`after the test, 1 rows break the rule "line" of invariants.sql, such as pending (pending)`}
+	want := []string{`after the test, 1 rows break the rule "seq" of invariants.sql, such as pending (pending)`}
 	if !slices.Equal(r.errors, want) {
 		t.Errorf("got the errors %q, want %q", r.errors, want)
 	}

@@ -7,11 +7,11 @@
 
 -- $1: with_rows
 PREPARE floors_selectCounters AS
-SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')),
-    coalesce(pg_catalog.pg_sequence_last_value('txsvc.line'), last_value - 1),
+SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.seq')),
+    coalesce(pg_catalog.pg_sequence_last_value('txsvc.seq'), last_value - 1),
     CASE WHEN $1 THEN txsvc.revision() ELSE '' END,
     clock_timestamp()
-FROM txsvc.line;
+FROM txsvc.seq;
 
 
 -- $1: since
@@ -19,21 +19,21 @@ FROM txsvc.line;
 -- $3: limit
 PREPARE floors_selectKeys AS
 WITH recent AS (
-    SELECT topic, shard_key, line FROM txsvc.pending_since($1, in_order => '{t}')
-    WHERE line IS NOT NULL
+    SELECT topic, shard_key, seq FROM txsvc.pending_since($1, in_order => '{t}')
+    WHERE seq IS NOT NULL
 ),
 known AS (
     SELECT head.*
     FROM jsonb_each(nullif($2::jsonb, 'null')) AS t (name, keys),
         jsonb_each(t.keys) AS k (name, floor),
         LATERAL (
-            SELECT topic, shard_key, line FROM txsvc.transactions
+            SELECT topic, shard_key, seq FROM txsvc.transactions
             WHERE topic = t.name AND shard_key = k.name AND ordered AND delivery = 'pending'
-                AND line > k.floor::bigint
-            ORDER BY line LIMIT 1
+                AND seq > k.floor::bigint
+            ORDER BY seq LIMIT 1
         ) AS head
 )
-SELECT topic, shard_key, min(line) - 1
+SELECT topic, shard_key, min(seq) - 1
 FROM (TABLE recent UNION ALL TABLE known) AS pending
 GROUP BY topic, shard_key
 LIMIT $3;
@@ -125,7 +125,7 @@ FROM unnest($2::text[], $3::timestamptz[]) AS k (name, floor);
 -- $4: scans
 PREPARE floors_selectPublished AS
 WITH parked AS MATERIALIZED (
-    SELECT topic, line FROM txsvc.transactions AS t
+    SELECT topic, seq FROM txsvc.transactions AS t
     WHERE delivery = 'pending' AND ordered AND outbox
         AND (lease_until BETWEEN 'infinity' AND 'infinity') AND (t.kind = 'txsvc.publish' AND t.broker = '')
     ORDER BY lease_until
@@ -134,19 +134,19 @@ topics AS (
     SELECT name, floor FROM unnest($1::text[], $2::bigint[]) AS t (name, floor)
     UNION ALL
     SELECT topic, $3::bigint FROM (WITH RECURSIVE found AS (
-        (SELECT topic, n FROM txsvc.published WHERE n > $3
-            ORDER BY topic DESC, n DESC LIMIT 1)
+        (SELECT topic, seq FROM txsvc.published WHERE seq > $3
+            ORDER BY topic DESC, seq DESC LIMIT 1)
         UNION ALL
         SELECT next.* FROM found, LATERAL (
-            SELECT topic, n FROM txsvc.published WHERE n > $3 AND topic < found.topic
-            ORDER BY topic DESC, n DESC LIMIT 1) AS next)
+            SELECT topic, seq FROM txsvc.published WHERE seq > $3 AND topic < found.topic
+            ORDER BY topic DESC, seq DESC LIMIT 1) AS next)
     SELECT * FROM found) AS t WHERE $4::boolean
 )
-SELECT topic, line FROM parked WHERE line IS NOT NULL
+SELECT topic, seq FROM parked WHERE seq IS NOT NULL
 UNION ALL
-SELECT t.name, first.n
+SELECT t.name, first.seq
 FROM topics AS t,
-    LATERAL (SELECT n FROM txsvc.published WHERE topic = t.name AND n > t.floor ORDER BY n LIMIT 1) AS first;
+    LATERAL (SELECT seq FROM txsvc.published WHERE topic = t.name AND seq > t.floor ORDER BY seq LIMIT 1) AS first;
 
 
 -- $1: safe_time
@@ -168,5 +168,5 @@ SELECT array_agg(virtualtransaction), count(*) > count(pid)
 FROM pg_catalog.pg_locks
 WHERE locktype = 'relation' AND mode = 'RowExclusiveLock'
     AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database())
-    AND (relation = 'txsvc.line'::regclass
+    AND (relation = 'txsvc.seq'::regclass
         OR $1 AND relation IN ('txsvc.transactions'::regclass, 'txsvc.prepared'::regclass));

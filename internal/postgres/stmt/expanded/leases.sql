@@ -37,20 +37,20 @@ WITH keys AS MATERIALIZED (
     FROM unnest($3::text[]) WITH ORDINALITY AS k (shard_key, key_number)),
 movable AS MATERIALIZED (
     SELECT k.shard_key, k.key_number, k.floor,
-        (SELECT p.n FROM txsvc.published p
-            WHERE p.topic = $4 AND (p.shard_key BETWEEN k.shard_key AND k.shard_key) AND p.ordered AND p.n > k.floor
-            ORDER BY p.shard_key, p.n LIMIT 1) AS first_published
+        (SELECT p.seq FROM txsvc.published p
+            WHERE p.topic = $4 AND (p.shard_key BETWEEN k.shard_key AND k.shard_key) AND p.ordered AND p.seq > k.floor
+            ORDER BY p.shard_key, p.seq LIMIT 1) AS first_published
     FROM keys AS k
     WHERE (SELECT lease_until <= now() AND broker = ANY ($5) FROM txsvc.transactions t
-        WHERE t.topic = $4 AND t.shard_key = k.shard_key AND t.ordered AND t.delivery = 'pending' AND line > k.floor
-        ORDER BY line LIMIT 1)),
+        WHERE t.topic = $4 AND t.shard_key = k.shard_key AND t.ordered AND t.delivery = 'pending' AND seq > k.floor
+        ORDER BY seq LIMIT 1)),
 fronts AS MATERIALIZED (
-    SELECT r.id, k.key_number, row_number() OVER (PARTITION BY k.key_number ORDER BY r.line) AS number_in_key
+    SELECT r.id, k.key_number, row_number() OVER (PARTITION BY k.key_number ORDER BY r.seq) AS number_in_key
     FROM movable AS k, LATERAL (
-        SELECT id, line FROM txsvc.transactions t
-        WHERE t.topic = $4 AND t.shard_key = k.shard_key AND t.ordered AND t.delivery = 'pending' AND line > k.floor
-            AND line <= coalesce(k.first_published, 9223372036854775807)
-        ORDER BY line LIMIT $6) AS r),
+        SELECT id, seq FROM txsvc.transactions t
+        WHERE t.topic = $4 AND t.shard_key = k.shard_key AND t.ordered AND t.delivery = 'pending' AND seq > k.floor
+            AND seq <= coalesce(k.first_published, 9223372036854775807)
+        ORDER BY seq LIMIT $6) AS r),
 locked AS MATERIALIZED (
     SELECT f.id, f.key_number, f.number_in_key, l.lease_until, l.size
     FROM fronts AS f, LATERAL (
@@ -79,13 +79,13 @@ WITH due AS MATERIALIZED (
     FROM txsvc.transactions r
     WHERE id = $2 AND uniq_key = $3 AND (delivery || '') IN ('pending', 'tracked')
         AND coalesce(lease_until, decided_at + $1::interval) <= now()
-        AND (ordered AND r.line > least(
-            (SELECT p.n FROM txsvc.published p
+        AND (ordered AND r.seq > least(
+            (SELECT p.seq FROM txsvc.published p
                 WHERE p.topic = r.topic AND (p.shard_key BETWEEN r.shard_key AND r.shard_key) AND p.ordered
-                ORDER BY p.shard_key, p.n LIMIT 1),
-            (SELECT t.line FROM txsvc.transactions t
+                ORDER BY p.shard_key, p.seq LIMIT 1),
+            (SELECT t.seq FROM txsvc.transactions t
                 WHERE t.topic = r.topic AND t.shard_key = r.shard_key AND t.ordered AND t.delivery = 'pending'
-                ORDER BY t.line LIMIT 1))) IS NOT TRUE
+                ORDER BY t.seq LIMIT 1))) IS NOT TRUE
     FOR UPDATE SKIP LOCKED)
 SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(claim_order, lease_until))::text, true) IS NULL FROM due;
 
@@ -119,20 +119,20 @@ PREPARE leases_claimResent AS
 WITH locked AS MATERIALIZED (
     SELECT l.*, wanted.n
     FROM unnest(($1::text[])[1:$2::int]) WITH ORDINALITY AS wanted (id, n), LATERAL (
-        SELECT id, lease_until, topic, shard_key, ordered, line, coalesce(octet_length(body), octet_length(result::text), 0) AS size
+        SELECT id, lease_until, topic, shard_key, ordered, seq, coalesce(octet_length(body), octet_length(result::text), 0) AS size
         FROM txsvc.transactions
         WHERE id = wanted.id AND (delivery || '') = 'pending' AND broker = $3 AND lease_until <= now()
         LIMIT 1 FOR UPDATE SKIP LOCKED) AS l),
 ranked AS (
     SELECT *, row_number() OVER earlier AS number_in_key, max(n) OVER earlier AS claim_order
     FROM locked
-    WINDOW earlier AS (PARTITION BY ordered, topic, shard_key ORDER BY line, n)),
+    WINDOW earlier AS (PARTITION BY ordered, topic, shard_key ORDER BY seq, n)),
 fronts AS MATERIALIZED (
     SELECT unnest(ids) AS locked_id, unnest(ARRAY(
         SELECT t.id FROM txsvc.transactions t
         WHERE t.topic = k.topic AND t.shard_key = k.shard_key AND t.ordered AND t.delivery = 'pending'
-        ORDER BY t.line LIMIT cardinality(ids))) AS pending_id
-    FROM (SELECT topic, shard_key, array_agg(id ORDER BY line) AS ids FROM locked
+        ORDER BY t.seq LIMIT cardinality(ids))) AS pending_id
+    FROM (SELECT topic, shard_key, array_agg(id ORDER BY seq) AS ids FROM locked
         WHERE ordered GROUP BY topic, shard_key) AS k),
 sized AS (
     SELECT id, lease_until, claim_order, number_in_key, sum(size) OVER (ORDER BY claim_order, number_in_key) - size AS bytes_before
@@ -199,7 +199,7 @@ claimed AS (
         coalesce(t.decided_at, t.created_at) AS committed_at,
         t.lease_epoch, t.attempts,
         ((SELECT list FROM due) -> t.id ->> 1)::timestamptz AS due_at,
-        t.outbox, t.ordered, coalesce(t.line, 0)),
+        t.outbox, t.ordered, coalesce(t.seq, 0)),
 with_own_keys AS MATERIALIZED (
     SELECT name FROM txsvc.topics WHERE name = ANY (ARRAY(SELECT topic FROM claimed)) AND only_own_keys)
 SELECT *, topic = ANY (ARRAY(TABLE with_own_keys)), clock_timestamp()
@@ -300,7 +300,7 @@ PREPARE leases_selectFewHeads AS
 WITH keys AS MATERIALIZED (
     SELECT shard_key, min(floor) AS floor
     FROM (
-        SELECT shard_key, line - 1 AS floor FROM txsvc.pending_since($1, in_order => '{t}') WHERE topic = $2
+        SELECT shard_key, seq - 1 AS floor FROM txsvc.pending_since($1, in_order => '{t}') WHERE topic = $2
         UNION ALL
         SELECT key, value::bigint FROM jsonb_each(nullif($3::jsonb, 'null'))) AS k
     WHERE shard_key > $4
@@ -309,8 +309,8 @@ SELECT k.shard_key, (lease_until <= now() AND broker = ANY ($5)) IS TRUE AS is_d
 (decided_at < now() - $6::interval) IS TRUE AS is_late
 FROM keys AS k, LATERAL (
     SELECT lease_until, broker, decided_at FROM txsvc.transactions t
-    WHERE t.topic = $2 AND t.shard_key = k.shard_key AND t.ordered AND t.delivery = 'pending' AND line > k.floor
-    ORDER BY line LIMIT 1) AS head
+    WHERE t.topic = $2 AND t.shard_key = k.shard_key AND t.ordered AND t.delivery = 'pending' AND seq > k.floor
+    ORDER BY seq LIMIT 1) AS head
 ORDER BY k.shard_key LIMIT $7;
 
 
@@ -363,12 +363,12 @@ UNION ALL (SELECT '', '' FROM txsvc.transactions WHERE delivery = 'pending' AND 
 PREPARE leases_selectHeads AS
 WITH RECURSIVE heads AS (
     (SELECT shard_key, lease_until, broker, decided_at FROM txsvc.transactions
-    WHERE delivery = 'pending' AND ordered AND topic = $1 AND shard_key > $2 AND line > $3
-    ORDER BY shard_key, line LIMIT 1)
+    WHERE delivery = 'pending' AND ordered AND topic = $1 AND shard_key > $2 AND seq > $3
+    ORDER BY shard_key, seq LIMIT 1)
     UNION ALL
     SELECT next.* FROM heads AS h, LATERAL (SELECT shard_key, lease_until, broker, decided_at FROM txsvc.transactions
-    WHERE delivery = 'pending' AND ordered AND topic = $1 AND shard_key > h.shard_key AND line > $3
-    ORDER BY shard_key, line LIMIT 1) AS next)
+    WHERE delivery = 'pending' AND ordered AND topic = $1 AND shard_key > h.shard_key AND seq > $3
+    ORDER BY shard_key, seq LIMIT 1) AS next)
 SELECT shard_key, (lease_until <= now() AND broker = ANY ($4)) IS TRUE AS is_due,
 (decided_at < now() - $5::interval) IS TRUE AS is_late FROM heads LIMIT $6;
 
@@ -380,14 +380,14 @@ PREPARE leases_selectIdle AS
 SELECT NOT EXISTS (SELECT FROM txsvc.pending_since($1))
     AND NOT EXISTS (SELECT FROM (SELECT topic, until FROM txsvc.sending_topics() WHERE NOT $2::boolean
     UNION ALL
-    SELECT t.topic, (SELECT CASE WHEN NOT (places IS NULL) THEN until END FROM txsvc.sending WHERE topic = t.topic ORDER BY batch DESC LIMIT 1)
+    SELECT t.topic, (SELECT CASE WHEN NOT (seqs IS NULL) THEN until END FROM txsvc.sending WHERE topic = t.topic ORDER BY batch DESC LIMIT 1)
     FROM (WITH RECURSIVE found AS (
-        (SELECT topic, n FROM txsvc.published WHERE n > 0
-            ORDER BY topic DESC, n DESC LIMIT 1)
+        (SELECT topic, seq FROM txsvc.published WHERE seq > 0
+            ORDER BY topic DESC, seq DESC LIMIT 1)
         UNION ALL
         SELECT next.* FROM found, LATERAL (
-            SELECT topic, n FROM txsvc.published WHERE n > 0 AND topic < found.topic
-            ORDER BY topic DESC, n DESC LIMIT 1) AS next)
+            SELECT topic, seq FROM txsvc.published WHERE seq > 0 AND topic < found.topic
+            ORDER BY topic DESC, seq DESC LIMIT 1) AS next)
     SELECT * FROM found) AS t WHERE $2) AS b WHERE until < now() + $3::interval / 2)
     AND NOT EXISTS (SELECT FROM txsvc.producers
         WHERE visible_before < ceiling

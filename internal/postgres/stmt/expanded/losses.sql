@@ -135,7 +135,7 @@ SELECT topic, queue_id, in_doubt, lost FROM pending
 WHERE broker = $2 AND decided_at < $1 AND (in_doubt OR lost)
 UNION
 SELECT topic COLLATE "default", -1, true, false FROM txsvc.senders
-WHERE places IS NOT NULL AND until < $1 + $3::interval
+WHERE seqs IS NOT NULL AND until < $1 + $3::interval
 UNION
 SELECT '', -1, true, false FROM pending HAVING count(*) = 100000;
 
@@ -351,7 +351,7 @@ WITH candidates AS (
     UNION ALL
     SELECT * FROM txsvc.transactions WHERE greatest(delivered_at, decided_at) - created_at > interval '10 seconds' AND greatest(delivered_at, decided_at) >= $1 AND greatest(delivered_at, decided_at) < $2),
 page AS (
-    SELECT id, uniq_key, topic, broker, queue_id, lease_epoch, attempts, delivery, line,
+    SELECT id, uniq_key, topic, broker, queue_id, lease_epoch, attempts, delivery, seq,
         created_at, decided_at, delivered_at, greatest(delivered_at, decided_at, created_at) AS at, body IS NOT NULL OR drops_body IS NULL
             AND (kind = ANY ($3) OR kind IN (SELECT unnest(result_kinds) FROM txsvc.topics)) AS has_body
     FROM candidates
@@ -364,7 +364,7 @@ SELECT id, uniq_key, topic, broker, queue_id, lease_epoch, at,
 CASE WHEN attempts > 1 OR delivered_at IS NULL THEN decided_at ELSE at END AS earliest,
 delivery = 'delivered' OR NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
     AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-        OR t.created_at = ANY (p.exceptions)))) AS is_confirmed, has_body FROM page AS t ORDER BY at, line, created_at;
+        OR t.created_at = ANY (p.exceptions)))) AS is_confirmed, has_body FROM page AS t ORDER BY at, seq, created_at;
 
 
 -- $1: result_kinds

@@ -109,7 +109,7 @@ decided AS (
         body = CASE WHEN c.commits THEN coalesce(c.body, t.body) END,
         lease_until = CASE WHEN c.commits
             THEN clock_timestamp() + CASE WHEN t.outbox THEN interval '0' ELSE $6::interval END END,
-        line = CASE WHEN c.commits AND t.ordered THEN nextval('txsvc.line') END
+        seq = CASE WHEN c.commits AND t.ordered THEN nextval('txsvc.seq') END
     FROM choices AS c JOIN locked ON locked.id = c.id
     WHERE t.id = locked.id AND t.state = 'prepared'
         AND (c.decider <> 'expiry' OR t.expires_at <= clock_timestamp())

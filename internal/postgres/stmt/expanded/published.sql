@@ -9,14 +9,14 @@
 PREPARE published_abandonedTopics AS
 SELECT topic FROM (SELECT topic, until FROM txsvc.sending_topics() WHERE NOT $1::boolean
 UNION ALL
-SELECT t.topic, (SELECT CASE WHEN NOT (places IS NULL) THEN until END FROM txsvc.sending WHERE topic = t.topic ORDER BY batch DESC LIMIT 1)
+SELECT t.topic, (SELECT CASE WHEN NOT (seqs IS NULL) THEN until END FROM txsvc.sending WHERE topic = t.topic ORDER BY batch DESC LIMIT 1)
 FROM (WITH RECURSIVE found AS (
-    (SELECT topic, n FROM txsvc.published WHERE n > 0
-        ORDER BY topic DESC, n DESC LIMIT 1)
+    (SELECT topic, seq FROM txsvc.published WHERE seq > 0
+        ORDER BY topic DESC, seq DESC LIMIT 1)
     UNION ALL
     SELECT next.* FROM found, LATERAL (
-        SELECT topic, n FROM txsvc.published WHERE n > 0 AND topic < found.topic
-        ORDER BY topic DESC, n DESC LIMIT 1) AS next)
+        SELECT topic, seq FROM txsvc.published WHERE seq > 0 AND topic < found.topic
+        ORDER BY topic DESC, seq DESC LIMIT 1) AS next)
 SELECT * FROM found) AS t WHERE $1) AS b WHERE until < statement_timestamp();
 
 
@@ -45,12 +45,12 @@ WITH spans AS MATERIALIZED (
 ),
 removed AS (
     DELETE FROM txsvc.published USING spans AS s
-    WHERE (topic = ANY (ARRAY[s.name])) AND n BETWEEN s.low AND s.high
-        AND (n + s.shift = ($7::bigint[])[width_bucket(n + s.shift, $7::bigint[])])
-    RETURNING topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
-    tag, keys, properties, traceparent, created_at, body, s.drops_body, ($8::int[])[width_bucket(n + s.shift, $7::bigint[])] AS route,
+    WHERE (topic = ANY (ARRAY[s.name])) AND seq BETWEEN s.low AND s.high
+        AND (seq + s.shift = ($7::bigint[])[width_bucket(seq + s.shift, $7::bigint[])])
+    RETURNING topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+    tag, keys, properties, traceparent, created_at, body, s.drops_body, ($8::int[])[width_bucket(seq + s.shift, $7::bigint[])] AS route,
         s.doubted_brokers <> '{}'
-            AND ($9::text[])[($8::int[])[width_bucket(n + s.shift, $7::bigint[])]] = ANY (s.doubted_brokers) AS in_doubt
+            AND ($9::text[])[($8::int[])[width_bucket(seq + s.shift, $7::bigint[])]] = ANY (s.doubted_brokers) AS in_doubt
 ),
 outcomes AS NOT MATERIALIZED (
     SELECT removed.*,
@@ -70,7 +70,7 @@ completed AS (
         broker, queue_id,
         selector, reason,
         commit_log_offset, queue_offset,
-        ordered, line,
+        ordered, seq,
         created_at, decided_at,
         delivery, delivered_at, attempts, lease_until, last_error)
     SELECT
@@ -81,14 +81,14 @@ completed AS (
         ($9::text[])[route], ($11::int[])[route],
         ($12::text[])[route], ($13::text[])[route],
         (-1), (-1),
-        ordered, CASE WHEN ordered THEN n END,
+        ordered, CASE WHEN ordered THEN seq END,
         created_at, created_at,
         delivery, delivered_at, in_doubt::int, lease_until, last_error
     FROM outcomes WHERE reserved
     ON CONFLICT (id) DO UPDATE
     SET broker = excluded.broker, queue_id = excluded.queue_id,
         selector = excluded.selector, reason = excluded.reason,
-        ordered = excluded.ordered, line = excluded.line,
+        ordered = excluded.ordered, seq = excluded.seq,
         parent = excluded.parent, traceparent = excluded.traceparent,
         body = excluded.body, drops_body = excluded.drops_body,
         selector_arg = coalesce(excluded.selector_arg, t.selector_arg),
@@ -104,7 +104,7 @@ inserted AS (
         broker, queue_id,
         selector, reason,
         commit_log_offset, queue_offset,
-        ordered, line,
+        ordered, seq,
         created_at, decided_at,
         delivery, delivered_at, attempts, lease_until, last_error)
     SELECT
@@ -115,7 +115,7 @@ inserted AS (
         ($9::text[])[route], ($11::int[])[route],
         ($12::text[])[route], ($13::text[])[route],
         (-1), (-1),
-        ordered, CASE WHEN ordered THEN n END,
+        ordered, CASE WHEN ordered THEN seq END,
         created_at, created_at,
         delivery, delivered_at, in_doubt::int, lease_until, last_error
     FROM outcomes WHERE NOT reserved
@@ -126,7 +126,7 @@ SELECT;
 -- $1: name
 -- $2: ordered
 -- $3: selector
--- $4: line_seed
+-- $4: key_seed
 -- $5: proxied
 -- $6: no_rewind
 -- $7: result_kinds
@@ -136,7 +136,7 @@ WITH batch_lease AS (
     INSERT INTO txsvc.senders (topic)
     SELECT $1::text WHERE (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1) IS NULL
 )
-INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied, no_rewind, result_kinds, only_own_keys)
+INSERT INTO txsvc.topics AS t (name, ordered, selector, key_seed, proxied, no_rewind, result_kinds, only_own_keys)
 VALUES ($1, $2, $3, $4, $5, coalesce($6, false), $7, $8)
 ON CONFLICT (name) DO UPDATE
 SET ordered = $2, selector = $3, proxied = $5, only_own_keys = $8,
@@ -151,14 +151,14 @@ WHERE (t.ordered, t.selector, t.proxied, t.only_own_keys) <> ($2, $3, $5, $8)
 -- $1: name
 -- $2: ordered
 -- $3: selector
--- $4: line_seed
+-- $4: key_seed
 -- $5: proxied
 -- $6: only_own_keys
 PREPARE published_declareMissing AS
 WITH batch_lease AS (
     INSERT INTO txsvc.senders (topic) VALUES ($1) ON CONFLICT (topic) DO NOTHING
 )
-INSERT INTO txsvc.topics (name, ordered, selector, line_seed, proxied, only_own_keys)
+INSERT INTO txsvc.topics (name, ordered, selector, key_seed, proxied, only_own_keys)
 VALUES ($1, $2, $3, $4, $5, $6)
 ON CONFLICT (name) DO NOTHING;
 
@@ -168,7 +168,7 @@ ON CONFLICT (name) DO NOTHING;
 PREPARE published_endSending AS
 UPDATE txsvc.sending
 SET sender = gen_random_uuid(),
-    places = NULL, routes = NULL, brokers = NULL, queues = NULL,
+    seqs = NULL, routes = NULL, brokers = NULL, queues = NULL,
     selectors = NULL, reasons = NULL
 WHERE sender = ANY ($1)
     AND ctid = ANY (ARRAY(
@@ -189,7 +189,7 @@ WHERE sender = ANY ($1)
 PREPARE published_markSending AS
 UPDATE txsvc.sending
 SET batch = batch + 1, sender = $1, until = clock_timestamp() + $2::interval,
-    places = $3, routes = $4, brokers = $5, queues = $6,
+    seqs = $3, routes = $4, brokers = $5, queues = $6,
     selectors = $7, reasons = $8
 WHERE (topic = $9 AND batch >= (SELECT batch FROM txsvc.sending WHERE topic = $9 ORDER BY batch DESC LIMIT 1)) AND coalesce(sender, '') = $10;
 
@@ -198,8 +198,8 @@ PREPARE published_moveSenders AS
 WITH moved AS (
     DELETE FROM ONLY txsvc.senders WHERE topic IS NOT NULL RETURNING *
 )
-INSERT INTO txsvc.sending (topic, sender, until, places, routes, brokers, queues, selectors, reasons)
-SELECT topic, sender, until, places, routes, brokers, queues, selectors, reasons
+INSERT INTO txsvc.sending (topic, sender, until, seqs, routes, brokers, queues, selectors, reasons)
+SELECT topic, sender, until, seqs, routes, brokers, queues, selectors, reasons
 FROM moved
 WHERE topic NOT IN (SELECT topic FROM txsvc.sending_topics());
 
@@ -218,13 +218,13 @@ WHERE topic NOT IN (SELECT topic FROM txsvc.sending_topics());
 PREPARE published_moveToPending AS
 WITH removed AS (
     DELETE FROM txsvc.published
-    WHERE topic = $1 AND n = ANY ($2::bigint[]) AND (n BETWEEN ($2::bigint[])[1] AND ($2::bigint[])[cardinality($2::bigint[])])
+    WHERE topic = $1 AND seq = ANY ($2::bigint[]) AND (seq BETWEEN ($2::bigint[])[1] AND ($2::bigint[])[cardinality($2::bigint[])])
         AND EXISTS (SELECT FROM txsvc.sending WHERE (topic = $1 AND batch >= (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1)) AND sender = $3 FOR NO KEY UPDATE)
-    RETURNING topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
-    tag, keys, properties, traceparent, created_at, body, selector_arg, ($4::int[])[width_bucket(n, $2::bigint[])] AS route,
-        ($5::boolean[])[width_bucket(n, $2::bigint[])] AS in_doubt,
-        ($6::boolean[])[width_bucket(n, $2::bigint[])] AS parked,
-        ($7::text[])[width_bucket(n, $2::bigint[])] AS error
+    RETURNING topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+    tag, keys, properties, traceparent, created_at, body, selector_arg, ($4::int[])[width_bucket(seq, $2::bigint[])] AS route,
+        ($5::boolean[])[width_bucket(seq, $2::bigint[])] AS in_doubt,
+        ($6::boolean[])[width_bucket(seq, $2::bigint[])] AS parked,
+        ($7::text[])[width_bucket(seq, $2::bigint[])] AS error
 ),
 outcomes AS (
     SELECT removed.*,
@@ -246,7 +246,7 @@ completed AS (
         broker, queue_id,
         selector, reason,
         commit_log_offset, queue_offset,
-        ordered, line,
+        ordered, seq,
         created_at, decided_at,
         delivery, delivered_at, attempts, lease_until, last_error)
     SELECT
@@ -257,14 +257,14 @@ completed AS (
         ($8::text[])[route], ($9::int[])[route],
         ($10::text[])[route], ($11::text[])[route],
         (-1), (-1),
-        ordered, CASE WHEN ordered THEN n END,
+        ordered, CASE WHEN ordered THEN seq END,
         created_at, created_at,
         delivery, delivered_at, in_doubt::int, lease_until, last_error
     FROM outcomes WHERE reserved
     ON CONFLICT (id) DO UPDATE
     SET broker = excluded.broker, queue_id = excluded.queue_id,
         selector = excluded.selector, reason = excluded.reason,
-        ordered = excluded.ordered, line = excluded.line,
+        ordered = excluded.ordered, seq = excluded.seq,
         parent = excluded.parent, traceparent = excluded.traceparent,
         body = excluded.body, drops_body = excluded.drops_body,
         selector_arg = coalesce(excluded.selector_arg, t.selector_arg),
@@ -280,7 +280,7 @@ inserted AS (
         broker, queue_id,
         selector, reason,
         commit_log_offset, queue_offset,
-        ordered, line,
+        ordered, seq,
         created_at, decided_at,
         delivery, delivered_at, attempts, lease_until, last_error)
     SELECT
@@ -291,7 +291,7 @@ inserted AS (
         ($8::text[])[route], ($9::int[])[route],
         ($10::text[])[route], ($11::text[])[route],
         (-1), (-1),
-        ordered, CASE WHEN ordered THEN n END,
+        ordered, CASE WHEN ordered THEN seq END,
         created_at, created_at,
         delivery, delivered_at, in_doubt::int, lease_until, last_error
     FROM outcomes WHERE NOT reserved
@@ -323,24 +323,24 @@ PREPARE published_renameTakenIDs AS
 UPDATE txsvc.published AS p
 SET id = coalesce(p.id, p.uniq_key) || '~' || gen_random_uuid()
 WHERE topic = $1 AND NOT reserved
-    AND n = ANY ((SELECT places FROM txsvc.sending WHERE topic = $1)::bigint[])
+    AND seq = ANY ((SELECT seqs FROM txsvc.sending WHERE topic = $1)::bigint[])
     AND (SELECT true FROM txsvc.transactions AS t WHERE t.id = coalesce(p.id, p.uniq_key));
 
 
 -- $1: topic
 PREPARE published_selectAbandoned AS
-SELECT sender, places, routes, brokers, queues, selectors, reasons
+SELECT sender, seqs, routes, brokers, queues, selectors, reasons
 FROM txsvc.sending
-WHERE topic = $1 AND NOT (places IS NULL) AND until < clock_timestamp()
+WHERE topic = $1 AND NOT (seqs IS NULL) AND until < clock_timestamp()
 FOR UPDATE SKIP LOCKED;
 
 
 -- $1: topic
 -- $2: seqs
 PREPARE published_selectContent AS
-SELECT n, parent, tag, keys, properties, traceparent, selector_arg, body
+SELECT seq, parent, tag, keys, properties, traceparent, selector_arg, body
 FROM txsvc.published
-WHERE topic = $1 AND (n BETWEEN ($2::bigint[])[1] AND ($2::bigint[])[cardinality($2::bigint[])]) AND (n = ($2::bigint[])[width_bucket(n, $2::bigint[])]);
+WHERE topic = $1 AND (seq BETWEEN ($2::bigint[])[1] AND ($2::bigint[])[cardinality($2::bigint[])]) AND (seq = ($2::bigint[])[width_bucket(seq, $2::bigint[])]);
 
 
 -- $1: names
@@ -371,7 +371,7 @@ ORDER BY name;
 -- $9: small_size
 PREPARE published_selectFront AS
 WITH topics AS (
-    SELECT name, position, after, greatest(after, CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')) = $1) THEN floor ELSE 0 END) AS start
+    SELECT name, position, after, greatest(after, CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.seq')) = $1) THEN floor ELSE 0 END) AS start
     FROM unnest($2::text[], $3::bigint[], $4::bigint[])
         WITH ORDINALITY AS t (name, after, floor, position)
 ),
@@ -379,7 +379,7 @@ front AS (
     SELECT t.position, t.name AS topic, t.after, p.*
     FROM topics AS t,
         LATERAL (
-            SELECT n, uniq_key, id, reserved, shard_key, created_at, ordered,
+            SELECT seq, uniq_key, id, reserved, shard_key, created_at, ordered,
                 parent, tag, keys, properties, traceparent, selector_arg, body,
                 (octet_length(body)::bigint
                     + coalesce(octet_length(parent), 0)
@@ -391,28 +391,28 @@ front AS (
                     WHEN pg_column_size(selector_arg) < 256 AND pg_column_compression(selector_arg) IS NULL
                         THEN octet_length(selector_arg::text) END AS size
             FROM txsvc.published
-            WHERE topic = t.name AND n > t.start
-                AND (SELECT (places IS NULL) FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1)
-            ORDER BY n LIMIT $5
+            WHERE topic = t.name AND seq > t.start
+                AND (SELECT (seqs IS NULL) FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1)
+            ORDER BY seq LIMIT $5
         ) AS p
 )
-SELECT position, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
-    (front.ordered AND front.n > (
-        SELECT head.line FROM txsvc.transactions AS head
+SELECT position, seq, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
+    (front.ordered AND front.seq > (
+        SELECT head.seq FROM txsvc.transactions AS head
         WHERE head.topic = front.topic AND head.shard_key = front.shard_key
             AND head.ordered AND head.delivery = 'pending'
-            AND head.line > CASE WHEN (SELECT $6::text <> '' AND txsvc.revision() = $6)
+            AND head.seq > CASE WHEN (SELECT $6::text <> '' AND txsvc.revision() = $6)
                 THEN least(
                     coalesce(($7::jsonb -> front.topic)::bigint, 0),
                     ($8::jsonb #> ARRAY[front.topic, front.shard_key])::bigint)
                 ELSE 0 END
-        ORDER BY head.line LIMIT 1
+        ORDER BY head.seq LIMIT 1
     )) IS TRUE AS behind,
     (front.after > 0 AND front.ordered AND front.after >= (
-        SELECT head.n FROM txsvc.published AS head
+        SELECT head.seq FROM txsvc.published AS head
         WHERE head.topic = front.topic AND head.ordered
             AND (head.shard_key BETWEEN front.shard_key AND front.shard_key)
-        ORDER BY head.shard_key, head.n LIMIT 1
+        ORDER BY head.shard_key, head.seq LIMIT 1
     ))
     OR CASE WHEN front.reserved
             AND (SELECT r.xmax <> 0 AND r.xmax <> r.xmin FROM txsvc.transactions AS r WHERE r.id = front.id)
@@ -433,7 +433,7 @@ WITH topics AS (
 SELECT array_agg(name ORDER BY name)
 FROM topics AS t
 WHERE now() - interval '1 minute' > least(
-    (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1),
+    (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY seq LIMIT 1),
     (SELECT min(deliver_at) FROM txsvc.transactions WHERE delivery = 'scheduled' AND topic = t.name));
 
 
@@ -441,15 +441,15 @@ WHERE now() - interval '1 minute' > least(
 PREPARE published_selectSenders AS
 SELECT t.name, coalesce(batch_lease.sender, '')
 FROM unnest($1::text[]) AS t (name),
-    LATERAL (SELECT sender, places FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1) AS batch_lease
-WHERE (places IS NULL);
+    LATERAL (SELECT sender, seqs FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1) AS batch_lease
+WHERE (seqs IS NULL);
 
 
 -- $1: max_arg_size
 -- $2: topic
 -- $3: seqs
 PREPARE published_selectSizes AS
-SELECT n,
+SELECT seq,
     (octet_length(body)::bigint
         + coalesce(octet_length(parent), 0)
         + coalesce(octet_length(tag), 0)
@@ -467,7 +467,7 @@ SELECT n,
         ELSE coalesce(octet_length(selector_arg::text), 0) END,
     octet_length(body)
 FROM txsvc.published
-WHERE topic = $2 AND (n BETWEEN ($3::bigint[])[1] AND ($3::bigint[])[cardinality($3::bigint[])]) AND (n = ($3::bigint[])[width_bucket(n, $3::bigint[])]);
+WHERE topic = $2 AND (seq BETWEEN ($3::bigint[])[1] AND ($3::bigint[])[cardinality($3::bigint[])]) AND (seq = ($3::bigint[])[width_bucket(seq, $3::bigint[])]);
 
 
 -- $1: topics
@@ -478,25 +478,25 @@ WHERE topic = $2 AND (n BETWEEN ($3::bigint[])[1] AND ($3::bigint[])[cardinality
 -- $6: fresh
 PREPARE published_selectWaiting AS
 WITH waiting AS MATERIALIZED (
-    SELECT t.name, newest.n
+    SELECT t.name, newest.seq
     FROM unnest($1::text[], $2::bigint[]) AS t (name, floor),
         LATERAL (
-            SELECT n FROM txsvc.published WHERE topic = t.name AND n > CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')) = $3) THEN t.floor ELSE 0 END
-            ORDER BY n DESC LIMIT 1
+            SELECT seq FROM txsvc.published WHERE topic = t.name AND seq > CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.seq')) = $3) THEN t.floor ELSE 0 END
+            ORDER BY seq DESC LIMIT 1
         ) AS newest
     UNION ALL
-    SELECT topic, n FROM (WITH RECURSIVE found AS (
-        (SELECT topic, n FROM txsvc.published WHERE n > CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')) = $3) THEN $4::bigint ELSE 0 END
-            ORDER BY topic DESC, n DESC LIMIT 1)
+    SELECT topic, seq FROM (WITH RECURSIVE found AS (
+        (SELECT topic, seq FROM txsvc.published WHERE seq > CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.seq')) = $3) THEN $4::bigint ELSE 0 END
+            ORDER BY topic DESC, seq DESC LIMIT 1)
         UNION ALL
         SELECT next.* FROM found, LATERAL (
-            SELECT topic, n FROM txsvc.published WHERE n > CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')) = $3) THEN $4::bigint ELSE 0 END AND topic < found.topic
-            ORDER BY topic DESC, n DESC LIMIT 1) AS next)
+            SELECT topic, seq FROM txsvc.published WHERE seq > CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.seq')) = $3) THEN $4::bigint ELSE 0 END AND topic < found.topic
+            ORDER BY topic DESC, seq DESC LIMIT 1) AS next)
     SELECT * FROM found) AS t WHERE $5::boolean
 )
-SELECT t.name, t.n, batch_lease.is_sending IS TRUE,
+SELECT t.name, t.seq, batch_lease.is_sending IS TRUE,
     CASE WHEN batch_lease.is_sending AND batch_lease.until > statement_timestamp() + $6::interval THEN batch_lease.sender ELSE '' END
 FROM waiting AS t
     LEFT JOIN LATERAL (
-        SELECT sender, until, NOT (places IS NULL) AS is_sending FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1
+        SELECT sender, until, NOT (seqs IS NULL) AS is_sending FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1
     ) AS batch_lease ON true;

@@ -11,17 +11,17 @@
 -- $4: revision
 PREPARE rows_Ahead AS
 SELECT * FROM (
-    SELECT line, id,
+    SELECT seq, id,
         last_error IS NULL AND CASE
             WHEN outbox THEN decided_at > clock_timestamp() - interval '1 second'
             ELSE attempts = 0 AND lease_until > clock_timestamp() END
     FROM txsvc.transactions
-    WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending' AND line > CASE WHEN $3::bigint > 0 AND txsvc.revision() = $4 THEN $3 ELSE 0 END
-    ORDER BY line LIMIT 8) AS pending
+    WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending' AND seq > CASE WHEN $3::bigint > 0 AND txsvc.revision() = $4 THEN $3 ELSE 0 END
+    ORDER BY seq LIMIT 8) AS pending
 UNION ALL
-(SELECT n, '', true FROM txsvc.published
-    WHERE topic = $1 AND (shard_key BETWEEN $2 AND $2) AND ordered AND n > CASE WHEN $3::bigint > 0 AND txsvc.revision() = $4 THEN $3 ELSE 0 END
-    ORDER BY shard_key, n LIMIT 1);
+(SELECT seq, '', true FROM txsvc.published
+    WHERE topic = $1 AND (shard_key BETWEEN $2 AND $2) AND ordered AND seq > CASE WHEN $3::bigint > 0 AND txsvc.revision() = $4 THEN $3 ELSE 0 END
+    ORDER BY shard_key, seq LIMIT 1);
 
 
 -- $1: topics
@@ -32,30 +32,30 @@ UNION ALL
 PREPARE rows_blockers AS
 WITH asked AS (
     SELECT r.*, coalesce(
-        (SELECT t.line FROM txsvc.transactions t WHERE t.id = r.id AND t.ordered),
-        (SELECT CASE WHEN p.ordered THEN p.n END FROM txsvc.published p
-            WHERE p.topic = r.topic AND p.n = r.seq)) AS line
+        (SELECT t.seq FROM txsvc.transactions t WHERE t.id = r.id AND t.ordered),
+        (SELECT CASE WHEN p.ordered THEN p.seq END FROM txsvc.published p
+            WHERE p.topic = r.topic AND p.seq = r.published_seq)) AS seq
     FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[])
-        WITH ORDINALITY AS r (topic, shard_key, id, seq, floor, n)
+        WITH ORDINALITY AS r (topic, shard_key, id, published_seq, floor, n)
     OFFSET 0)
 SELECT r.n::int, coalesce(head.id, ''), coalesce(head.tenant, ''), coalesce(head.kind, ''),
     coalesce(head.broker, ''), coalesce(head.parked, false), left(coalesce(head.last_error, ''), 1000)
 FROM asked AS r
 LEFT JOIN LATERAL (
-    (SELECT t.line, t.id, t.tenant, t.kind, t.broker, t.lease_until = 'infinity' AS parked, t.last_error
+    (SELECT t.seq, t.id, t.tenant, t.kind, t.broker, t.lease_until = 'infinity' AS parked, t.last_error
         FROM txsvc.transactions t
         WHERE t.topic = r.topic AND t.shard_key = r.shard_key AND t.ordered AND t.delivery = 'pending'
-            AND t.line > r.floor AND t.line < r.line
-        ORDER BY t.line LIMIT 1)
+            AND t.seq > r.floor AND t.seq < r.seq
+        ORDER BY t.seq LIMIT 1)
     UNION ALL
     SELECT * FROM (
-        SELECT p.n, coalesce(p.id, p.uniq_key), p.tenant, 'txsvc.publish' AS kind, '' AS broker, false, NULL
+        SELECT p.seq, coalesce(p.id, p.uniq_key), p.tenant, 'txsvc.publish' AS kind, '' AS broker, false, NULL
         FROM txsvc.published p
-        WHERE p.topic = r.topic AND (p.shard_key BETWEEN r.shard_key AND r.shard_key) AND p.ordered AND p.n > r.floor
-        ORDER BY p.shard_key, p.n LIMIT 1) AS p
-    WHERE p.n < r.line
-    ORDER BY line LIMIT 1) AS head ON true
-WHERE r.line IS NOT NULL;
+        WHERE p.topic = r.topic AND (p.shard_key BETWEEN r.shard_key AND r.shard_key) AND p.ordered AND p.seq > r.floor
+        ORDER BY p.shard_key, p.seq LIMIT 1) AS p
+    WHERE p.seq < r.seq
+    ORDER BY seq LIMIT 1) AS head ON true
+WHERE r.seq IS NOT NULL;
 
 
 -- $1: id
@@ -89,17 +89,17 @@ WITH fronts AS (
         WHERE NOT $1::boolean
     UNION ALL
     SELECT topic FROM (WITH RECURSIVE found AS (
-        (SELECT topic, n FROM txsvc.published WHERE n > 0
-            ORDER BY topic DESC, n DESC LIMIT 1)
+        (SELECT topic, seq FROM txsvc.published WHERE seq > 0
+            ORDER BY topic DESC, seq DESC LIMIT 1)
         UNION ALL
         SELECT next.* FROM found, LATERAL (
-            SELECT topic, n FROM txsvc.published WHERE n > 0 AND topic < found.topic
-            ORDER BY topic DESC, n DESC LIMIT 1) AS next)
+            SELECT topic, seq FROM txsvc.published WHERE seq > 0 AND topic < found.topic
+            ORDER BY topic DESC, seq DESC LIMIT 1) AS next)
     SELECT * FROM found) AS t WHERE $1) AS t, LATERAL (
         SELECT count(*) AS seen, min(created_at) AS oldest
         FROM (SELECT created_at FROM txsvc.published
-            WHERE topic = t.name AND n > coalesce(($2::jsonb -> t.name)::bigint, 0)
-            ORDER BY n LIMIT 10000) AS p) AS p),
+            WHERE topic = t.name AND seq > coalesce(($2::jsonb -> t.name)::bigint, 0)
+            ORDER BY seq LIMIT 10000) AS p) AS p),
 sample AS (
     SELECT 400.0 / greatest(400, pg_relation_size('txsvc.published') / current_setting('block_size')::int) AS share),
 published AS (
@@ -156,7 +156,7 @@ SELECT id, 'fenced', NULL, $3 FROM fenced;
 -- $2: id
 PREPARE rows_findWaiting AS
 SELECT coalesce(p.id, p.uniq_key), coalesce(p.tenant, ''), p.shard_key, p.topic, coalesce(p.tag, ''),
-p.keys, p.properties, p.uniq_key, p.created_at, p.ordered FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = $1 LIMIT 1) AS p WHERE coalesce(p.id, p.uniq_key) = $2;
+p.keys, p.properties, p.uniq_key, p.created_at, p.ordered FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND seq = $1 LIMIT 1) AS p WHERE coalesce(p.id, p.uniq_key) = $2;
 
 
 -- $1: kind
@@ -258,20 +258,20 @@ ORDER BY page.created_at DESC, page.id DESC;
 -- $11: limit
 PREPARE rows_listByDueTime AS
 WITH walk AS MATERIALIZED (
-    SELECT t.*, row_number() OVER (ORDER BY t.deliver_at, t.line) AS n
+    SELECT t.*, row_number() OVER (ORDER BY t.deliver_at, t.seq) AS n
     FROM (SELECT topic FROM txsvc.sending_topics() UNION SELECT topic FROM ONLY txsvc.senders) AS s, LATERAL (
-        SELECT id, tenant, shard_key, topic, tag, created_at, requested_at, deliver_at, line,
+        SELECT id, tenant, shard_key, topic, tag, created_at, requested_at, deliver_at, seq,
             ($1::text IS NULL OR shard_key = $1) AND ($2::text IS NULL OR ($2 = ANY (keys)) IS TRUE)
                 AND ($3::text IS NULL OR coalesce(tenant, '') = $3)
                 AND created_at > $4 AND created_at < $5 AS matches
         FROM txsvc.transactions
         WHERE delivery = 'scheduled' AND topic = s.topic COLLATE "C"
-            AND (deliver_at, line) > (coalesce($6::timestamptz, '-infinity'), coalesce($7::text::bigint, 0))
-        ORDER BY deliver_at, line LIMIT $8) AS t
+            AND (deliver_at, seq) > (coalesce($6::timestamptz, '-infinity'), coalesce($7::text::bigint, 0))
+        ORDER BY deliver_at, seq LIMIT $8) AS t
     WHERE ($9::text IS NULL OR s.topic = $9) AND ($10::text[] IS NULL OR s.topic = ANY ($10))
-    ORDER BY t.deliver_at, t.line LIMIT $8)
+    ORDER BY t.deliver_at, t.seq LIMIT $8)
 SELECT id, coalesce(tenant, ''), shard_key, topic, tag, created_at, coalesce(requested_at, deliver_at),
-    deliver_at, line, matches,
+    deliver_at, seq, matches,
     (SELECT count(*) FROM walk WHERE matches) AS remaining,
     (SELECT count(*) < $8 FROM walk) AS is_exact
 FROM walk WHERE matches OR n = $8
@@ -795,15 +795,15 @@ WITH redelivered AS (
         lease_until = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN clock_timestamp() END,
         body = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.body END,
         parent = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.parent END,
-        line = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.line END,
+        seq = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.seq END,
         ordered = t.ordered AND NOT (t.kind = 'txsvc.publish' AND t.broker = '')
     WHERE id = ANY (ARRAY(SELECT $1 UNION ALL SELECT f->>'ID' FROM json_array_elements(txsvc.further_of($1)) AS f))
             AND (t.delivery = 'pending' AND t.lease_until = 'infinity')
     RETURNING t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered),
 published_again AS (
-    INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+    INSERT INTO txsvc.published (topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
-    SELECT t.topic, coalesce(t.line, nextval('txsvc.line')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant,
+    SELECT t.topic, coalesce(t.seq, nextval('txsvc.seq')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant,
         t.shard_key, nullif(t.tag, ''), t.keys, t.properties, t.traceparent, t.selector_arg, t.body, t.created_at
     FROM txsvc.transactions t JOIN redelivered USING (id)
     WHERE (t.kind = 'txsvc.publish' AND t.broker = '')
@@ -829,14 +829,14 @@ redelivered AS (
         lease_until = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN clock_timestamp() END,
         body = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.body END,
         parent = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.parent END,
-        line = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.line END,
+        seq = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.seq END,
         ordered = t.ordered AND NOT (t.kind = 'txsvc.publish' AND t.broker = '')
     WHERE t.id = ANY (ARRAY(SELECT id FROM locked))
     RETURNING t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered),
 published_again AS (
-    INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+    INSERT INTO txsvc.published (topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
-    SELECT t.topic, coalesce(t.line, nextval('txsvc.line')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant,
+    SELECT t.topic, coalesce(t.seq, nextval('txsvc.seq')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant,
         t.shard_key, nullif(t.tag, ''), t.keys, t.properties, t.traceparent, t.selector_arg, t.body, t.created_at
     FROM txsvc.transactions t JOIN redelivered USING (id)
     WHERE (t.kind = 'txsvc.publish' AND t.broker = '')
@@ -930,7 +930,7 @@ $17, $18, $19, $20, $21, $22, $23,
 $24, clock_timestamp(), clock_timestamp() + $25::interval, false),
     outbox = $26,
     ordered = $27,
-    line = CASE WHEN $27 THEN nextval('txsvc.line') END
+    seq = CASE WHEN $27 THEN nextval('txsvc.seq') END
 WHERE id = $1 AND t.abandoned AND NOT ($21 = ANY (coalesce(t.fenced, '{}')))
 RETURNING decided_at;
 
@@ -957,7 +957,7 @@ WITH wanted AS (
             THEN ('x' || substr(r.uniq_key, 13, 8) || right(r.uniq_key, 4))::bit(48)::bigint
             ELSE $1 END AS seq
     FROM (SELECT) AS one LEFT JOIN txsvc.transactions r ON r.id = $2)
-SELECT coalesce(wanted.body, (SELECT p.body FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = wanted.seq LIMIT 1) AS p WHERE coalesce(p.id, p.uniq_key) = $2))
+SELECT coalesce(wanted.body, (SELECT p.body FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND seq = wanted.seq LIMIT 1) AS p WHERE coalesce(p.id, p.uniq_key) = $2))
 FROM wanted;
 
 
@@ -974,7 +974,7 @@ SELECT coalesce(array_agg(t.id), '{}')
 PREPARE rows_selectKnown AS
 SELECT r.id FROM unnest($1::text[], $2::bigint[]) AS r (id, seq)
 WHERE (SELECT true FROM txsvc.transactions t WHERE t.id = r.id LIMIT 1)
-    OR r.seq IS NOT NULL AND (SELECT true FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = r.seq LIMIT 1) AS p WHERE coalesce(p.id, p.uniq_key) = r.id LIMIT 1);
+    OR r.seq IS NOT NULL AND (SELECT true FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND seq = r.seq LIMIT 1) AS p WHERE coalesce(p.id, p.uniq_key) = r.id LIMIT 1);
 
 
 -- $1: ids
@@ -1055,14 +1055,14 @@ redelivered AS (
         lease_until = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN clock_timestamp() END,
         body = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.body END,
         parent = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.parent END,
-        line = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.line END,
+        seq = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.seq END,
         ordered = t.ordered AND NOT (t.kind = 'txsvc.publish' AND t.broker = '')
     WHERE t.id = ANY (ARRAY(SELECT id FROM locked))
     RETURNING t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered),
 published_again AS (
-    INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+    INSERT INTO txsvc.published (topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
-    SELECT t.topic, coalesce(t.line, nextval('txsvc.line')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant,
+    SELECT t.topic, coalesce(t.seq, nextval('txsvc.seq')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant,
         t.shard_key, nullif(t.tag, ''), t.keys, t.properties, t.traceparent, t.selector_arg, t.body, t.created_at
     FROM txsvc.transactions t JOIN redelivered USING (id)
     WHERE (t.kind = 'txsvc.publish' AND t.broker = '')

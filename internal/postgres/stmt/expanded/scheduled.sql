@@ -13,7 +13,7 @@
 -- $6: numbers
 PREPARE scheduled_releaseFreeKeys AS
 WITH topic AS MATERIALIZED (
-    SELECT origin, CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext($1)) THEN txsvc.try_lines($2) END AS busy_keys
+    SELECT origin, CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext($1)) THEN txsvc.try_lock_keys($2) END AS busy_keys
     FROM txsvc.topics WHERE name = $1 AND ordered = $3
 ),
 locked AS MATERIALIZED (
@@ -22,16 +22,16 @@ locked AS MATERIALIZED (
         LATERAL (
             SELECT ctid AS address, selector_arg, body FROM txsvc.transactions
             WHERE id = m.id AND m.lock <> ALL ((SELECT busy_keys FROM topic)::bigint[])
-                AND (delivery || '') = 'scheduled' AND line = m.number AND deliver_at <= clock_timestamp()
+                AND (delivery || '') = 'scheduled' AND seq = m.number AND deliver_at <= clock_timestamp()
             FOR NO KEY UPDATE SKIP LOCKED
         ) AS t
 ),
 placed AS MATERIALIZED (
-    SELECT *, nextval('txsvc.line') AS seq, clock_timestamp() AS at FROM locked
+    SELECT *, nextval('txsvc.seq') AS seq, clock_timestamp() AS at FROM locked
 ),
 reserved AS (
     UPDATE txsvc.transactions AS t
-    SET delivery = 'pending', decided_at = p.at, line = NULL, selector_arg = NULL, body = NULL,
+    SET delivery = 'pending', decided_at = p.at, seq = NULL, selector_arg = NULL, body = NULL,
         uniq_key = txsvc.message_id((SELECT origin FROM topic), p.seq, p.at AT TIME ZONE 'UTC')
     FROM placed AS p
     WHERE t.ctid = p.address
@@ -40,7 +40,7 @@ reserved AS (
 ),
 published AS (
     INSERT INTO txsvc.published (
-        topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+        topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
     SELECT
         topic, seq, uniq_key, id, true, $3, parent, tenant, shard_key,
@@ -66,16 +66,16 @@ locked AS MATERIALIZED (
         LATERAL (
             SELECT ctid AS address, selector_arg, body FROM txsvc.transactions
             WHERE id = m.id AND m.lock <> ALL ((SELECT busy_keys FROM topic)::bigint[])
-                AND (delivery || '') = 'scheduled' AND line = m.number AND deliver_at <= clock_timestamp()
+                AND (delivery || '') = 'scheduled' AND seq = m.number AND deliver_at <= clock_timestamp()
             FOR NO KEY UPDATE SKIP LOCKED
         ) AS t
 ),
 placed AS MATERIALIZED (
-    SELECT *, nextval('txsvc.line') AS seq, clock_timestamp() AS at FROM locked
+    SELECT *, nextval('txsvc.seq') AS seq, clock_timestamp() AS at FROM locked
 ),
 reserved AS (
     UPDATE txsvc.transactions AS t
-    SET delivery = 'pending', decided_at = p.at, line = NULL, selector_arg = NULL, body = NULL,
+    SET delivery = 'pending', decided_at = p.at, seq = NULL, selector_arg = NULL, body = NULL,
         uniq_key = txsvc.message_id((SELECT origin FROM topic), p.seq, p.at AT TIME ZONE 'UTC')
     FROM placed AS p
     WHERE t.ctid = p.address
@@ -84,7 +84,7 @@ reserved AS (
 ),
 published AS (
     INSERT INTO txsvc.published (
-        topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
+        topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
     SELECT
         topic, seq, uniq_key, id, true, $2, parent, tenant, shard_key,
@@ -100,15 +100,15 @@ SELECT (SELECT busy_keys FROM topic), (SELECT count(*) FROM reserved);
 -- $4: limit
 PREPARE scheduled_selectDue AS
 SELECT t.name, due.*
-FROM unnest($1::text[], $2::timestamptz[], $3::bigint[]) AS t (name, deliver_at, line),
+FROM unnest($1::text[], $2::timestamptz[], $3::bigint[]) AS t (name, deliver_at, seq),
     LATERAL (
-        SELECT id, shard_key, deliver_at, line, coalesce(octet_length(body), 0),
+        SELECT id, shard_key, deliver_at, seq, coalesce(octet_length(body), 0),
             (SELECT ordered FROM txsvc.topics WHERE name = t.name) IS TRUE
         FROM txsvc.transactions
         WHERE delivery = 'scheduled' AND topic = t.name
-            AND (deliver_at, line) > (t.deliver_at, t.line)
+            AND (deliver_at, seq) > (t.deliver_at, t.seq)
             AND deliver_at <= statement_timestamp()
-        ORDER BY deliver_at, line LIMIT $4
+        ORDER BY deliver_at, seq LIMIT $4
     ) AS due;
 
 
@@ -120,11 +120,11 @@ PREPARE scheduled_selectNext AS
 SELECT t.name, statement_timestamp(), (
     SELECT deliver_at FROM txsvc.transactions
     WHERE delivery = 'scheduled' AND topic = t.name
-        AND (deliver_at, line) > (t.deliver_at, t.line)
+        AND (deliver_at, seq) > (t.deliver_at, t.seq)
         AND deliver_at < coalesce(statement_timestamp() + $1::interval, 'infinity')
-    ORDER BY deliver_at, line LIMIT 1
+    ORDER BY deliver_at, seq LIMIT 1
 )
-FROM unnest($2::text[], $3::timestamptz[], $4::bigint[]) AS t (name, deliver_at, line);
+FROM unnest($2::text[], $3::timestamptz[], $4::bigint[]) AS t (name, deliver_at, seq);
 
 
 PREPARE scheduled_selectTopics AS

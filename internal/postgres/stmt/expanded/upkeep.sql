@@ -111,14 +111,14 @@ PREPARE upkeep_repairSenders AS
 UPDATE txsvc.sending SET until = now() + $1::interval WHERE topic = ANY (ARRAY(
     SELECT topic FROM (SELECT topic, until FROM txsvc.sending_topics() WHERE NOT $2::boolean
     UNION ALL
-    SELECT t.topic, (SELECT CASE WHEN NOT (places IS NULL) THEN until END FROM txsvc.sending WHERE topic = t.topic ORDER BY batch DESC LIMIT 1)
+    SELECT t.topic, (SELECT CASE WHEN NOT (seqs IS NULL) THEN until END FROM txsvc.sending WHERE topic = t.topic ORDER BY batch DESC LIMIT 1)
     FROM (WITH RECURSIVE found AS (
-        (SELECT topic, n FROM txsvc.published WHERE n > 0
-            ORDER BY topic DESC, n DESC LIMIT 1)
+        (SELECT topic, seq FROM txsvc.published WHERE seq > 0
+            ORDER BY topic DESC, seq DESC LIMIT 1)
         UNION ALL
         SELECT next.* FROM found, LATERAL (
-            SELECT topic, n FROM txsvc.published WHERE n > 0 AND topic < found.topic
-            ORDER BY topic DESC, n DESC LIMIT 1) AS next)
+            SELECT topic, seq FROM txsvc.published WHERE seq > 0 AND topic < found.topic
+            ORDER BY topic DESC, seq DESC LIMIT 1) AS next)
     SELECT * FROM found) AS t WHERE $2) AS b WHERE until > now() + $1::interval + $3::interval));
 
 

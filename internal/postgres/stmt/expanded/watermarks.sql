@@ -38,7 +38,7 @@ WHERE delivery = 'tracked' AND id IN (
 
 
 -- $1: visible_before
--- $2: settled_before
+-- $2: ended_before
 -- $3: ceiling
 -- $4: passed_before
 -- $5: exceptions
@@ -46,7 +46,7 @@ WHERE delivery = 'tracked' AND id IN (
 -- $7: earlier_ceilings
 PREPARE watermarks_flush AS
 UPDATE txsvc.producers
-SET seen_at = clock_timestamp(), visible_before = $1, settled_before = $2,
+SET seen_at = clock_timestamp(), visible_before = $1, ended_before = $2,
     ceiling = $3, passed_before = $4, exceptions = $5
 WHERE prefix = $6 AND ceiling = ANY ($7)
 RETURNING NOT EXISTS (SELECT FROM txsvc.producers WHERE format < 2 AND seen_at > clock_timestamp() - interval '11 minutes');
@@ -96,18 +96,18 @@ SELECT EXISTS (SELECT FROM txsvc.producers WHERE prefix = $1)
 
 -- $1: prefix
 -- $2: visible_before
--- $3: settled_before
+-- $3: ended_before
 -- $4: ceiling
 -- $5: passed_before
 -- $6: exceptions
 PREPARE watermarks_register AS
-INSERT INTO txsvc.producers AS p (prefix, format, visible_before, settled_before, ceiling, passed_before, exceptions)
+INSERT INTO txsvc.producers AS p (prefix, format, visible_before, ended_before, ceiling, passed_before, exceptions)
 VALUES ($1, 2, $2, $3, $4, $5, $6)
 ON CONFLICT (prefix) DO UPDATE
 SET format = 2,
     seen_at = clock_timestamp(),
     visible_before = greatest(p.visible_before, $2),
-    settled_before = greatest(p.settled_before, $3),
+    ended_before = greatest(p.ended_before, $3),
     ceiling = greatest(p.ceiling, $4),
     passed_before = CASE WHEN p.ceiling > $4 THEN p.passed_before ELSE $5 END,
     exceptions = CASE WHEN p.ceiling > $4 THEN p.exceptions ELSE $6 END
@@ -119,4 +119,4 @@ RETURNING NOT EXISTS (SELECT FROM txsvc.producers WHERE format < 2 AND seen_at >
 -- $3: lease
 PREPARE watermarks_underWay AS
 SELECT EXISTS (SELECT FROM txsvc.producers
-    WHERE prefix = $1 AND settled_before <= $2 AND seen_at > clock_timestamp() - $3::interval);
+    WHERE prefix = $1 AND ended_before <= $2 AND seen_at > clock_timestamp() - $3::interval);

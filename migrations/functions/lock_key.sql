@@ -1,35 +1,35 @@
--- Locks an ordered key (the parameter `line`) until the transaction ends, so that
+-- Locks an ordered key until the transaction ends, so that
 -- sequence numbers are in the order of the commits.
 --
 -- Advisory locks hold a transaction's first 64 keys. They share a table of fixed
--- size with all locks of the server, so uncommitted rows of txsvc.held_lines hold
+-- size with all locks of the server, so uncommitted rows of txsvc.held_keys hold
 -- further keys. After the first 64, the transaction takes an advisory lock only
--- for a key for which it has to wait. The setting txsvc.locked_lines lists the
+-- for a key for which it has to wait. The setting txsvc.locked_keys lists the
 -- keys with advisory locks, with 17 characters each.
 --
 -- Each ordered message calls this function, so it qualifies its names and saves
 -- the cost of a SET clause.
-CREATE FUNCTION txsvc.take_line(line bigint) RETURNS void
+CREATE FUNCTION txsvc.lock_key(key bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
-    locked text := coalesce(pg_catalog.current_setting('txsvc.locked_lines', true), '');
-    entry  text := pg_catalog.lpad(pg_catalog.to_hex(line), 17);
+    locked text := coalesce(pg_catalog.current_setting('txsvc.locked_keys', true), '');
+    entry  text := pg_catalog.lpad(pg_catalog.to_hex(key), 17);
     unused text; -- an assignment costs less than PERFORM
 BEGIN
     IF pg_catalog.strpos(locked, entry) = 0 THEN
         IF pg_catalog.octet_length(locked) < 64 * 17 THEN
-            unused := pg_catalog.set_config('txsvc.locked_lines', locked || entry, true);
-        ELSIF txsvc.hold_line_by_row(line) THEN
+            unused := pg_catalog.set_config('txsvc.locked_keys', locked || entry, true);
+        ELSIF txsvc.hold_key_by_row(key) THEN
             RETURN;
         END IF;
     END IF;
 
-    unused := pg_catalog.pg_advisory_xact_lock(line);
+    unused := pg_catalog.pg_advisory_xact_lock(key);
 
     -- If any transaction locks keys by rows, wait for this key's row too; see
-    -- txsvc.hold_line_by_row.
+    -- txsvc.hold_key_by_row.
     IF (CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0)
             THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END) THEN
-        PERFORM txsvc.insert_held_line(line);
+        PERFORM txsvc.insert_held_key(key);
     END IF;
 END $$;

@@ -3,7 +3,7 @@
 -- contains the topic.
 --
 -- The two halves are computed separately, because bigint does not wrap around.
-CREATE FUNCTION txsvc.line_lock(seed bigint, shard_key text) RETURNS bigint
+CREATE FUNCTION txsvc.key_lock(seed bigint, shard_key text) RETURNS bigint
 LANGUAGE plpgsql IMMUTABLE STRICT
 SET search_path = pg_catalog, pg_temp
 AS $$
@@ -20,4 +20,4 @@ BEGIN
     RETURN (high << 32) | low;
 END $$;
 
-REVOKE ALL ON FUNCTION txsvc.line_lock FROM PUBLIC;
+REVOKE ALL ON FUNCTION txsvc.key_lock FROM PUBLIC;
