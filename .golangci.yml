@@ -147,7 +147,7 @@ linters:
   exclusions:
     presets: [std-error-handling]
     rules:
-      - path: _test\.go|test/harness/servicetest/
+      - path: _test\.go|test/harness/(e2e|servicetest)/
         linters: [gosec, noctx, unparam, bodyclose, errorlint, forbidigo]
       - path: _test\.go
         text: unused-parameter

@@ -28,23 +28,23 @@ test-all: ## the same with the race detector, large sizes, outside tools, and on
 
 test-long: ## test damaged stores, the alerts' incidents, millions of rows, generated clients, the benchmark, old brokers, and an unusual database; needs root
 	@.ci/tools --long
-	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h ./test/e2e -run 'TestCompiledClientsOfOwnKinds$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h ./test/e2e/manual -run 'TestCompiledClientsOfOwnKinds$$'
 	go test -tags long -race -count=1 -v -timeout 1h -p 1 ./test/bench ./internal/tools/devstack ./internal/rocketmq -run 'Test(ShortRun|ShortOverloadAndSoak|OlderVersions|AccessControlOfOldVersions)$$'
 	go test -tags long -count=1 -v -timeout 1h ./test/faults -run 'Test(LastByteOfTheDisk|LeaderReturnsWithItsStore|LeadersReturnUnderLoad)$$'
-	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h ./test/e2e -run 'Test(Incidents|RepairAtScale|HoldAtScale)$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h -p 1 ./test/e2e/manual ./test/e2e/promises -run 'Test(Incidents|RepairAtScale|HoldAtScale)$$'
 	PATH="$$(.ci/tools --path):$$PATH" go test -C test/tools -tags long -count=1 -v -timeout 1h -run 'TestConsoleAtScale$$'
 	$(MAKE) test-all STAGES=unusual
 
 test-quick: test
 
 compat: ## try each supported version of PostgreSQL and RocketMQ under faults, and write docs/compatibility.md; COMPAT="ends|setup" runs only the oldest and newest versions, and the broker setups
-	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./test/e2e -run 'TestCompatibility/($(COMPAT))' -compat-page "$$PWD/docs/compatibility.md"
+	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./test/e2e/setups -run 'TestCompatibility/($(COMPAT))' -compat-page "$$PWD/docs/compatibility.md"
 
 upgrade-test: ## upgrade from each released commit under load, and go back
-	go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'TestUpgrade$$'
+	go test -tags long -count=1 -v -timeout 30m ./test/e2e/releases -run 'TestUpgrade$$'
 
 spring-test: ## run the library for Spring on each version of Spring Boot and with each client; needs Java 8 too, or its program in JAVA8
-	go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'TestSpring(Versions|Released)$$'
+	go test -tags long -count=1 -v -timeout 30m ./test/e2e/manual -run 'TestSpring(Versions|Released)$$'
 
 model: ## test many interleavings of requests and deliveries, with a database and brokers in memory; MODEL="-from 1 -count 100000" explores more
 	go test -count=1 -v -run 'TestPromises$$' ./test/model -args $(MODEL)
@@ -111,7 +111,7 @@ release: ## build the files of a release from the last commit, in dist/: VERSION
 
 release-test: ## follow docs/install.md with a clone and with a release of the last commit, up to a message in its queue
 	@.ci/tools
-	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'Test(Release|Install(Go|Clients|Spring)?)$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 30m ./test/e2e/releases -run 'Test(Release|Install(Go|Clients|Spring)?)$$'
 
 tools: ## install the linter
 	go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)

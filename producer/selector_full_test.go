@@ -25,7 +25,7 @@ func TestJavaHashEqualsJava(t *testing.T) {
 
 	java := await.Command(t, "java", append([]string{
 		"-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8", "-Dsun.jnu.encoding=UTF-8", "-cp", stack.Classpath,
-		"../test/e2e/testdata/OrderProducer.java", strings.Join(stack.Nameservers, ";"), s.topic,
+		"../test/e2e/promises/testdata/OrderProducer.java", strings.Join(stack.Nameservers, ";"), s.topic,
 	}, keys...)...)
 	java.Env = append(java.Environ(), "HOME="+t.TempDir(), "LC_ALL=C.UTF-8") // where the client writes its log
 	out, err := java.CombinedOutput()

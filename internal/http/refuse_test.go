@@ -12,7 +12,7 @@ import (
 
 // TestRefused: each malformed request gets its exact answer, and reaches
 // nothing behind the API. Cases marked Deep need real kinds, topics and queues,
-// so they are left to package e2e, which sends all cases to the real program.
+// so they are left to test/e2e/api, which sends all cases to the real program.
 func TestRefused(t *testing.T) {
 	for _, c := range refusals.All("orders") {
 		if c.Deep {

@@ -28,7 +28,7 @@ func pages(t *testing.T) map[string]string {
 	texts := map[string]string{}
 	for _, pattern := range []string{
 		"*.md", "docs/*.md", "docs/internals/*.md", "examples/*/*.md", ".github/*.md",
-		"clients/*.md", "clients/spring/*.md", "deploy/helm/*/*.md",
+		"clients/*.md", "clients/spring/*.md", "deploy/helm/*/*.md", "test/e2e/*.md",
 	} {
 		found, err := filepath.Glob(root + pattern)
 		if err != nil {

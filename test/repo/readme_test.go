@@ -110,7 +110,7 @@ func TestReadmeFaults(t *testing.T) {
 }
 
 // TestReadmeSpringCall: the README shows an example of docs/java.md, and
-// TestSpring in test/e2e runs the call in that example.
+// TestSpring in test/e2e/manual runs the call in that example.
 func TestReadmeSpringCall(t *testing.T) {
 	const tested = "clients/spring/shop/src/test/java/shop/SwitchTest.java"
 

@@ -5,7 +5,7 @@
   <version>1</version>
   <description>
     Tests the installed library with one profile for Spring Boot and one for RocketMQ's client.
-    TestSpringVersions in test/e2e runs it.
+    TestSpringVersions in test/e2e/manual runs it.
   </description>
 
   <properties>

@@ -10,7 +10,7 @@
   <groupId>shop</groupId>
   <artifactId>first</artifactId>
   <version>1</version>
-  <description>Publishes one message. TestInstallSpring in test/e2e installs the library, and runs it.</description>
+  <description>Publishes one message. TestInstallSpring in test/e2e/releases installs the library, and runs it.</description>
 
   <dependencies>
     <dependency>

@@ -10,7 +10,7 @@
   <groupId>shop</groupId>
   <artifactId>shop</artifactId>
   <version>1</version>
-  <description>Tests the installed library. TestSpring in test/e2e starts its servers.</description>
+  <description>Tests the installed library. TestSpring in test/e2e/manual starts its servers.</description>
 
   <dependencies>
     <dependency>

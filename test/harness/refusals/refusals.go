@@ -1,7 +1,7 @@
 // Package refusals lists requests that the API must refuse, with their exact
 // answers. Two tests use the list. The one in package http calls the API in its
 // own process, and checks that the request reaches nothing behind it. The one
-// in package e2e sends the requests to the real program, and checks that no row
+// in test/e2e/api sends the requests to the real program, and checks that no row
 // and no half message is left. This package imports no other package of this
 // module.
 package refusals

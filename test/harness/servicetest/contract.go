@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"github.com/getkin/kin-openapi/openapi3filter"
@@ -16,7 +17,7 @@ import (
 // contract returns a router that finds a request's operation in openapi.yaml,
 // whatever the server's address.
 var contract = sync.OnceValues(func() (routers.Router, error) {
-	text, err := os.ReadFile("../../openapi.yaml")
+	text, err := os.ReadFile(filepath.Join(root(), "openapi.yaml"))
 	if err != nil {
 		return nil, err
 	}

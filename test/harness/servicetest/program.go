@@ -14,8 +14,22 @@ import (
 	"time"
 )
 
-// Binary builds the service once.
-var Binary = BuiltOnce("github.com/txsvc/txsvc/cmd/txsvc")
+// Binary returns the path of the service. It builds the service once, unless
+// TXSVC_TEST_PROGRAM names the one that .ci/test has built for all packages.
+var Binary = sync.OnceValues(func() (string, error) {
+	if path := os.Getenv("TXSVC_TEST_PROGRAM"); path != "" {
+		return path, dependOnSources()
+	}
+	return BuiltOnce("github.com/txsvc/txsvc/cmd/txsvc")()
+})
+
+// root returns the path from the tested package to the root of the repository.
+var root = sync.OnceValue(func() string {
+	if _, err := os.Stat("../../go.mod"); err == nil {
+		return "../.." // as from test/tools
+	}
+	return "../../.." // as from test/e2e/promises
+})
 
 // BuiltOnce returns a function that builds a program at its first call, and
 // returns its path. The program has failpoints, which no released binary has.
@@ -40,14 +54,14 @@ func BuiltOnce(pkg string) func() (string, error) {
 // import. go test then drops its cached result when one of them changes.
 func dependOnSources() error {
 	visit := func(_ string, _ fs.DirEntry, err error) error { return err }
-	return errors.Join(filepath.WalkDir("../../cmd", visit), filepath.WalkDir("../../internal", visit))
+	return errors.Join(filepath.WalkDir(root()+"/cmd", visit), filepath.WalkDir(root()+"/internal", visit))
 }
 
 // Build builds a program of the main module without the race detector, which
 // would double the service's CPU time. The packages' own tests and the fault
 // suite look for races.
 func Build(path string, args ...string) error {
-	all := []string{"build", "-C", "../..", "-race=false", "-o", path}
+	all := []string{"build", "-C", root(), "-race=false", "-o", path}
 	if out, err := exec.Command("go", append(all, args...)...).CombinedOutput(); err != nil {
 		return fmt.Errorf("go build %s: %w\n%s", strings.Join(args, " "), err, out)
 	}

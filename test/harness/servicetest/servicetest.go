@@ -4,8 +4,7 @@
 // starts a [Service] in it, and [Env.Check] compares the committed rows with
 // the messages that consumers can see.
 //
-// A package that uses it lies directly below the folder test, and needs this
-// function:
+// A package that uses it needs this function:
 //
 //	func TestMain(m *testing.M) { servicetest.Run(m) }
 package servicetest

@@ -1,9 +1,0 @@
-package e2e
-
-import (
-	"testing"
-
-	"github.com/txsvc/txsvc/test/harness/servicetest"
-)
-
-func TestMain(m *testing.M) { servicetest.Run(m) }
