@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
@@ -54,15 +55,14 @@ type knownAnswer struct {
 	dledgerBeforeVersion int
 }
 
+// Texts for API clients; %s stands for the topic.
 const (
-	textNoTopic    = "topic %s does not exist"
-	textNoBroker   = txn.UnknownTopicPrefix + "%s exists, because no broker is available"
-	textNotProxied = txn.UnknownTopicPrefix +
-		"%s exists, because the proxy lists no broker for it or for another topic"
+	TextNoTopic      = "topic %s does not exist"
+	textNoBroker     = txn.UnknownTopicPrefix + "%s exists, because no broker is available"
 	textNoRoute      = "no name server has a route for topic %s"
-	textNotPermitted = "the broker does not permit writing to topic %s"
+	TextNotPermitted = "the broker does not permit writing to topic %s"
 	textSignature    = "the broker refused the signature: the service's access key or secret key is wrong"
-	textTooLarge     = "the broker refused the message: payload or properties are larger than it accepts"
+	TextTooLarge     = "the broker refused the message: payload or properties are larger than it accepts"
 	textNoTimer      = "the broker does not deliver at a given time: its timerWheelEnable is off"
 	textTooFarAhead  = "is further ahead than the broker accepts (timerMaxDelaySec)"
 	textKeyMissing   = "at least one key is required: the topic is compacted (cleanup.policy=COMPACTION), " +
@@ -88,8 +88,8 @@ var knownAnswers = []knownAnswer{
 		field:   txn.FieldDeliverAt,
 		text:    textTooFarAhead,
 	},
-	{code: remoting.CodeMessageIllegal, remark: "length not matched", meaning: tooLarge, text: textTooLarge},
-	{code: remoting.CodeMessageIllegal, remark: "must be less", meaning: tooLarge, text: textTooLarge},
+	{code: remoting.CodeMessageIllegal, remark: "length not matched", meaning: tooLarge, text: TextTooLarge},
+	{code: remoting.CodeMessageIllegal, remark: "must be less", meaning: tooLarge, text: TextTooLarge},
 	{code: remoting.CodeMessageIllegal, meaning: invalid, text: "the broker refused the message as illegal"},
 
 	{
@@ -141,16 +141,16 @@ var knownAnswers = []knownAnswer{
 		meaning: refusedBySettings,
 		text:    "the broker takes no half messages (rejectTransactionMessage)",
 	},
-	{code: remoting.CodeNoPermission, remark: "AclException", meaning: refusedBySettings, text: textNotPermitted},
+	{code: remoting.CodeNoPermission, remark: "AclException", meaning: refusedBySettings, text: TextNotPermitted},
 	// Access control 2.0.
 	{
 		code:    remoting.CodeNoPermission,
 		remark:  "has no permission to access",
 		meaning: refusedBySettings,
-		text:    textNotPermitted,
+		text:    TextNotPermitted,
 	},
-	{code: remoting.CodeNoPermission, meaning: queueGone, text: textNotPermitted},
-	{code: remoting.CodeTopicNotExist, meaning: queueGone, text: textNoTopic},
+	{code: remoting.CodeNoPermission, meaning: queueGone, text: TextNotPermitted},
+	{code: remoting.CodeTopicNotExist, meaning: queueGone, text: TextNoTopic},
 	{code: remoting.CodeInvalidParameter, meaning: queueGone},
 	{code: remoting.CodeNotLeader, meaning: queueGone},
 	{code: remoting.CodeIllegalOperation, meaning: notStored},
@@ -170,4 +170,19 @@ func classify(answer *remoting.BrokerError) knownAnswer {
 	}
 
 	return knownAnswer{code: answer.Code, meaning: maybeStored}
+}
+
+// ClassifyRemark returns the meaning of a broker's error text whose code is not
+// known. The broker may replicate with DLedger. %s in the result's Detail stands
+// for the topic.
+func ClassifyRemark(remark string) txn.SendError {
+	for _, known := range knownAnswers {
+		if known.meaning.outcome == txn.RefusedForGood && known.remark != "" && strings.Contains(remark, known.remark) {
+			return txn.SendError{Outcome: txn.RefusedForGood, Reason: known.meaning.reason, Field: known.field, Detail: known.text}
+		}
+	}
+
+	known := classify(&remoting.BrokerError{Code: remoting.CodeSystemError, Remark: remark})
+	meaning := cmp.Or(known.dledgerMeaning, known.meaning)
+	return txn.SendError{Outcome: meaning.outcome, Reason: meaning.reason}
 }

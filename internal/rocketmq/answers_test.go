@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -141,19 +140,16 @@ func TestAnswers(t *testing.T) {
 }
 
 // TestParkedMessageHasSizeAndLimit: the reason has the limit only if the broker
-// or the proxy has named it.
+// has named it.
 func TestParkedMessageHasSizeAndLimit(t *testing.T) {
 	const (
 		illegal = "the message is illegal, maybe msg body or properties length not matched. msg body length limit "
-		known   = textTooLarge + "; the body has 70000 bytes, and the limit is 65536 bytes (maxMessageSize)"
-		unknown = textTooLarge + "; the body has 70000 bytes, and the answer does not name the limit (maxMessageSize)"
+		known   = TextTooLarge + "; the body has 70000 bytes, and the limit is 65536 bytes (maxMessageSize)"
+		unknown = TextTooLarge + "; the body has 70000 bytes, and the answer does not name the limit (maxMessageSize)"
 	)
 	m := &txn.Message{Topic: "notes", Body: make([]byte, 70_000)}
 	ofBroker := func(remark string) error {
 		return messageError(m.Topic, &remoting.BrokerError{Code: remoting.CodeMessageIllegal, Remark: remark}, classify)
-	}
-	ofProxy := func(code proxy.Code, text string) error {
-		return proxiedError(m, &proxy.StatusError{Code: code, Message: text})
 	}
 
 	for name, tt := range map[string]struct {
@@ -162,8 +158,6 @@ func TestParkedMessageHasSizeAndLimit(t *testing.T) {
 	}{
 		"broker":         {ofBroker(illegal + "65536B, msg properties length limit 32KB."), known},
 		"early 4.9":      {ofBroker(illegal + "128k, msg properties length limit 32k."), unknown},
-		"proxy":          {ofProxy(proxy.CodeBodyTooLarge, "message body size cannot exceed the max 65536"), known},
-		"behind a proxy": {ofProxy(50001, illegal+"65536B, msg properties length limit 32KB."), known},
 		"another reason": {ofBroker(""), "the broker refused the message as illegal"},
 	} {
 		if got := txn.FailureReason(txn.WithSize(tt.err, m)); got != tt.want {

@@ -113,7 +113,7 @@ func (s *Sender) recordResult(m *txn.Message, sent time.Time, status remoting.Se
 			return s.classifyForBroker(m.Queue.Broker, answer)
 		})
 	case status != remoting.SendOK:
-		why = unsafeStoreError(status, txn.Unsent)
+		why = UnsafeStoreError(status, txn.Unsent)
 	}
 
 	switch verdict := verdictOf(status, err, time.Since(sent) >= s.timing.ShortTimeout); verdict {

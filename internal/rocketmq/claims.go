@@ -31,7 +31,7 @@ func (c *Client) NewestRivalClaim(ctx context.Context, m txn.Message, owner stri
 	topic := c.halfTopicOf(broker)
 
 	claims, err := c.remote.Reader().QueryByUniqKey(ctx, broker, topic, claimKey(&m), time.Time{}, time.Time{})
-	return newestRival(claims, owner), queryError(err, "looking for claims on the message")
+	return newestRival(claims, owner), QueryError(err, "looking for claims on the message")
 }
 
 // Claim is a claim that the broker's index has confirmed.
@@ -88,7 +88,7 @@ func (c *Client) RenewClaim(
 		return time.Time{}, err
 	}
 	if renewal.Connection != won.connection {
-		return time.Time{}, queryError(errors.New("the broker may have lost it in a restart"), "renewing the claim")
+		return time.Time{}, QueryError(errors.New("the broker may have lost it in a restart"), "renewing the claim")
 	}
 
 	return writeBefore, nil
@@ -119,7 +119,7 @@ func (c *Client) rivalBefore(ctx context.Context, own txn.Half, owner string) (i
 	for attempt := 0; ; attempt++ {
 		claims, err := c.findHalfCopies(ctx, own, time.Time{})
 		if err != nil {
-			return NoRival, queryError(err, "looking for claims on the message")
+			return NoRival, QueryError(err, "looking for claims on the message")
 		}
 
 		earlier := claims[:0]
@@ -136,7 +136,7 @@ func (c *Client) rivalBefore(ctx context.Context, own txn.Half, owner string) (i
 		}
 
 		if !pause.For(ctx, claimPauses.After(attempt)) {
-			return NoRival, queryError(errors.New("the broker's index does not show it"), "claiming the message")
+			return NoRival, QueryError(errors.New("the broker's index does not show it"), "claiming the message")
 		}
 	}
 }

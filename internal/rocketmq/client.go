@@ -133,7 +133,7 @@ func (c *Client) Follow(ctx context.Context, topics []string) {
 }
 
 func (c *Client) loadRoutes(ctx context.Context, topics []string) {
-	loadEachRoute(ctx, topics, c.log, func(topic string) error {
+	LoadEachRoute(ctx, topics, c.log, func(topic string) error {
 		_, err := c.remote.Route(ctx, topic)
 		return err
 	})
@@ -142,8 +142,8 @@ func (c *Client) loadRoutes(ctx context.Context, topics []string) {
 // maxLoggedRoutes keeps a silent server from causing a line for each topic.
 const maxLoggedRoutes = 20
 
-// loadEachRoute calls load for the topics, and logs the first errors.
-func loadEachRoute(ctx context.Context, topics []string, log *slog.Logger, load func(topic string) error) {
+// LoadEachRoute calls load for the topics, and logs the first errors.
+func LoadEachRoute(ctx context.Context, topics []string, log *slog.Logger, load func(topic string) error) {
 	var failed atomic.Int64
 	forEachTopic(topics, func(topic string) {
 		if err := load(topic); err != nil && failed.Add(1) <= maxLoggedRoutes {

@@ -42,7 +42,7 @@ func (c *cluster) Health() *health.Board { return c.health }
 
 // Probe asks the broker for a sign of life; see delivery.Broker.
 func (c *cluster) Probe(ctx context.Context, broker string) error {
-	return queryError(c.remote.Ping(ctx, broker), "pinging the broker")
+	return QueryError(c.remote.Ping(ctx, broker), "pinging the broker")
 }
 
 // Brokers returns the names of all known masters, sorted.

@@ -138,12 +138,12 @@ func (ix *Index) GroupOffsets(ctx context.Context, topic string, q txn.Queue) ([
 		return []txn.GroupOffset{{Denied: true, Detail: describeReadError(q.Broker, "the consumer groups", err)}}, nil
 	}
 	if err != nil {
-		return nil, queryError(err, "listing consumer groups")
+		return nil, QueryError(err, "listing consumer groups")
 	}
 
 	for i := range groups {
 		if err := ix.readOffset(ctx, topic, q, &groups[i]); err != nil && !isDenial(err) {
-			return nil, queryError(err, "reading a consumer group's offset")
+			return nil, QueryError(err, "reading a consumer group's offset")
 		}
 	}
 
@@ -158,7 +158,7 @@ func (ix *Index) TopicGroups(ctx context.Context, topic, broker string) (txn.Top
 		return txn.TopicGroups{Exist: true}, nil
 	}
 	if err != nil {
-		return txn.TopicGroups{}, queryError(err, "listing consumer groups")
+		return txn.TopicGroups{}, QueryError(err, "listing consumer groups")
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == recoveryGroup })
 
@@ -188,7 +188,7 @@ func (ix *Index) mayBeAhead(ctx context.Context, topic, broker, group string) (b
 	case isDenial(err): // the broker can fail to read the message at an offset beyond the end
 		return true, nil
 	case err != nil:
-		return false, queryError(err, "reading a consumer group's offsets")
+		return false, QueryError(err, "reading a consumer group's offsets")
 	}
 
 	return slices.ContainsFunc(queues, func(q remoting.QueueProgress) bool { return q.Offset > q.End }), nil
@@ -200,7 +200,7 @@ func (ix *Index) HasHiddenConsumer(ctx context.Context, t *txn.Truncation, group
 	broker := t.Queue.Broker
 	isSubscribed, err := ix.remote.Reader().IsSubscribed(ctx, broker, group, t.Topic)
 	if err != nil && !isDenial(err) {
-		return false, queryError(err, "reading a consumer group's subscription")
+		return false, QueryError(err, "reading a consumer group's subscription")
 	}
 	if !isSubscribed {
 		return false, nil
@@ -209,7 +209,7 @@ func (ix *Index) HasHiddenConsumer(ctx context.Context, t *txn.Truncation, group
 	// The subscription may be that of a consumer that has just connected.
 	state, err := ix.remote.Reader().GroupState(ctx, broker, group)
 	if err != nil && !isDenial(err) {
-		return false, queryError(err, "reading a consumer group's connections")
+		return false, QueryError(err, "reading a consumer group's connections")
 	}
 
 	return err == nil && len(state.Clients) == 0, nil
@@ -304,17 +304,4 @@ func describeReadError(broker, what string, err error) string {
 	default:
 		return "broker " + broker + " does not show " + what + ": " + describeAnswer(answer)
 	}
-}
-
-// textNoOffsets is the answer to all questions about consumers behind a proxy.
-const textNoOffsets = "a proxy does not show consumer groups or their offsets"
-
-// Consumption returns no offsets, because a proxy does not show them.
-func (*Proxied) Consumption(context.Context, string, txn.Queue, string) txn.Consumption {
-	return txn.Consumption{Detail: textNoOffsets}
-}
-
-// Lags returns no lags, because a proxy does not show offsets.
-func (*Proxied) Lags(context.Context, string, []txn.Queue) txn.Lags {
-	return txn.Lags{Detail: textNoOffsets}
 }

@@ -132,8 +132,3 @@ func (ix *Index) isDeadLetter(ctx context.Context, brokers []string, group, uniq
 
 	return slices.Contains(isFound, true), err
 }
-
-// DeadLetters returns no groups, because a proxy does not show them.
-func (*Proxied) DeadLetters(context.Context, func(string) bool) txn.DeadLetters {
-	return txn.DeadLetters{Detail: textNoOffsets}
-}

@@ -7,4 +7,7 @@
 // the one in package library. Everything else (END_TRANSACTION with its reply,
 // check-backs, the index query) always goes through remoting, because no public
 // client offers it.
+//
+// Package proxy is the adapter for clusters behind a proxy. It uses the same
+// properties and errors.
 package rocketmq

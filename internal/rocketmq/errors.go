@@ -21,7 +21,7 @@ func messageError(topic string, err error, classifyAnswer func(*remoting.BrokerE
 	answer, answered := errors.AsType[*remoting.BrokerError](err)
 	switch {
 	case errors.Is(err, remoting.ErrNoRoute):
-		return noQueueError(err, textNoRoute, topic)
+		return NoQueueError(err, textNoRoute, topic)
 	case errors.Is(err, remoting.ErrInvalid):
 		return &txn.SendError{
 			Outcome: txn.RefusedForGood,
@@ -37,7 +37,7 @@ func messageError(topic string, err error, classifyAnswer func(*remoting.BrokerE
 	e := answerError(known.meaning.outcome, known.meaning.reason, answer, err)
 	e.Field = known.field
 	e.Detail = strings.Replace(known.text, "%s", topic, 1)
-	e.Limit = bodyLimit(answer.Remark)
+	e.Limit = BodyLimit(answer.Remark)
 
 	if known.text != textSignature && (answer.Code == remoting.CodeNoPermission || known.meaning == refusedBySettings) {
 		e.Detail += ": " + e.Answered()
@@ -52,8 +52,8 @@ func messageError(topic string, err error, classifyAnswer func(*remoting.BrokerE
 // match.
 var bodyLimitPattern = regexp.MustCompile(`body (?:length limit|size cannot exceed the max) (\d+)B?\b`)
 
-// bodyLimit returns the size limit that an error text names, in bytes, or 0.
-func bodyLimit(text string) int {
+// BodyLimit returns the size limit that an error text names, in bytes, or 0.
+func BodyLimit(text string) int {
 	match := bodyLimitPattern.FindStringSubmatch(text)
 	if match == nil {
 		return 0
@@ -67,9 +67,9 @@ func bodyLimit(text string) int {
 	return limit
 }
 
-// invalidFieldError returns the error for a message that the broker would refuse
+// InvalidFieldError returns the error for a message that the broker would refuse
 // because of one of its fields.
-func invalidFieldError(field, words string) *txn.SendError {
+func InvalidFieldError(field, words string) *txn.SendError {
 	return &txn.SendError{Outcome: txn.RefusedForGood, Reason: txn.ReasonInvalid, Field: field, Detail: words}
 }
 
@@ -82,9 +82,9 @@ func oneWayError(m *txn.Message, err error) error {
 	return messageError(m.Topic, err, classify)
 }
 
-// unsafeStoreError returns the error for a message that the broker stored less safely
+// UnsafeStoreError returns the error for a message that the broker stored less safely
 // than it is configured to.
-func unsafeStoreError(status remoting.SendStatus, outcome txn.SendOutcome) *txn.SendError {
+func UnsafeStoreError(status remoting.SendStatus, outcome txn.SendOutcome) *txn.SendError {
 	return &txn.SendError{
 		Outcome: outcome,
 		Reason:  txn.ReasonFailed,
@@ -116,9 +116,9 @@ func endError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, remoting.ErrNoMessage):
-		return halfGoneError(err)
+		return HalfGoneError(err)
 	case unsent:
-		return queryError(unconfirmed.Cause, "looking for the half message")
+		return QueryError(unconfirmed.Cause, "looking for the half message")
 	case !answered:
 		return callError(err)
 	}
@@ -137,9 +137,9 @@ func endError(err error) error {
 	return answerError(txn.MaybeSent, txn.ReasonFailed, answer, err)
 }
 
-// halfGoneError returns the error for an END_TRANSACTION whose half message is no
+// HalfGoneError returns the error for an END_TRANSACTION whose half message is no
 // longer where it was stored.
-func halfGoneError(cause error) error {
+func HalfGoneError(cause error) error {
 	return &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonHalfGone, Cause: cause}
 }
 
@@ -157,10 +157,10 @@ func callError(err error) *txn.SendError {
 	return &txn.SendError{Outcome: txn.MaybeSent, Reason: txn.ReasonSilent, Cause: err}
 }
 
-// queryError returns the error for a read-only request; the argument action
+// QueryError returns the error for a read-only request; the argument action
 // describes the request. Such a request changes nothing, so outcome and reason
 // are the same whether or not the broker answered.
-func queryError(err error, action string) error {
+func QueryError(err error, action string) error {
 	if err == nil {
 		return nil
 	}
@@ -176,7 +176,7 @@ func queryError(err error, action string) error {
 // routeError returns the error for a topic without a known route.
 func routeError(topic string, err error) *txn.SendError {
 	if remoting.IsCode(err, remoting.CodeTopicNotExist) {
-		return noQueueError(err, textNoTopic, topic)
+		return NoQueueError(err, TextNoTopic, topic)
 	}
 
 	return &txn.SendError{
@@ -187,9 +187,9 @@ func routeError(topic string, err error) *txn.SendError {
 	}
 }
 
-// noQueueError returns the error for a topic that does not exist or has no
+// NoQueueError returns the error for a topic that does not exist or has no
 // usable queue.
-func noQueueError(cause error, format string, args ...any) *txn.SendError {
+func NoQueueError(cause error, format string, args ...any) *txn.SendError {
 	return &txn.SendError{
 		Outcome: txn.Unsent,
 		Reason:  txn.ReasonNoQueue,
@@ -198,9 +198,9 @@ func noQueueError(cause error, format string, args ...any) *txn.SendError {
 	}
 }
 
-// settingsError returns the error for a topic whose settings do not allow the
+// SettingsError returns the error for a topic whose settings do not allow the
 // request.
-func settingsError(cause error, format string, args ...any) *txn.SendError {
+func SettingsError(cause error, format string, args ...any) *txn.SendError {
 	return &txn.SendError{
 		Outcome: txn.Unsent,
 		Reason:  txn.ReasonSettings,

@@ -116,7 +116,7 @@ func (c *cluster) levelRefusal(ctx context.Context, m *txn.Message) *txn.SendErr
 		return nil
 	}
 
-	return invalidFieldError(txn.FieldDelayLevel,
+	return InvalidFieldError(txn.FieldDelayLevel,
 		fmt.Sprintf("must be a level from 1 to %d: %s", len(levels), strings.Join(levels, " ")))
 }
 
@@ -125,16 +125,16 @@ func (c *cluster) levelRefusal(ctx context.Context, m *txn.Message) *txn.SendErr
 func (c *cluster) timeRefusal(ctx context.Context, m *txn.Message) *txn.SendError {
 	version := c.remote.BrokerVersion(m.Queue.Broker) // 0: not known yet, because the broker cannot be reached
 	if version != 0 && version < remoting.VersionTimer {
-		return invalidFieldError(txn.FieldDeliverAt,
+		return InvalidFieldError(txn.FieldDeliverAt,
 			"the broker's RocketMQ is older than 5.0 and cannot deliver at a given time: use delay_level")
 	}
 
 	feats := c.featuresOf(ctx, m.Queue.Broker)
 	switch {
 	case feats.noTimer:
-		return invalidFieldError(txn.FieldDeliverAt, textNoTimer)
+		return InvalidFieldError(txn.FieldDeliverAt, textNoTimer)
 	case feats.maxDelay > 0 && time.Until(m.DeliverAt) > feats.maxDelay:
-		return invalidFieldError(txn.FieldDeliverAt, textTooFarAhead)
+		return InvalidFieldError(txn.FieldDeliverAt, textTooFarAhead)
 	}
 
 	return nil

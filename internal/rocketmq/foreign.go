@@ -59,7 +59,3 @@ func (c *Client) areForeign(brokers []string) bool {
 	foreign := c.ForeignBrokers()
 	return !slices.ContainsFunc(brokers, func(name string) bool { return !slices.Contains(foreign, name) })
 }
-
-// ForeignBrokers returns nil, because a proxy shows only the brokers of the
-// topics that the client asks for.
-func (*Proxied) ForeignBrokers() []string { return nil }

@@ -32,14 +32,14 @@ func (c *Client) ReadGivenUp(
 
 	end, err := c.remote.Reader().MaxOffset(ctx, broker, givenUpTopic, 0)
 	if err != nil {
-		return queryError(err, action)
+		return QueryError(err, action)
 	}
 
 	allTaken := true
 	for from := cursor.offset; from < end; {
 		result, err := c.remote.Reader().Pull(ctx, broker, recoveryGroup, givenUpTopic, 0, from, heldBatchSize, 0)
 		if err != nil || result.NextOffset <= from {
-			return queryError(err, action)
+			return QueryError(err, action)
 		}
 
 		for i := range result.Messages {
@@ -64,7 +64,7 @@ func (c *Client) ReadGivenUp(
 // ownsHalf reports whether a half message belongs to a transaction of the
 // producer group. Probes do not.
 func (c *Client) ownsHalf(m *remoting.Message) bool {
-	return m.Properties.Get(remoting.PropGroup) == c.group && m.Properties.Get(propTxKind) != txn.ProbeKind
+	return m.Properties.Get(remoting.PropGroup) == c.group && m.Properties.Get(PropTxKind) != txn.ProbeKind
 }
 
 // fromStoredHalf returns a half message from one of the broker's own topics, with

@@ -86,7 +86,7 @@ func (c *Client) heldByBroker(ctx context.Context, broker string) (txn.HalfScan,
 	if err := h.readAll(ctx); err != nil {
 		c.log.WarnContext(ctx, "failed to list half messages", "broker", broker, "error", err)
 		h.complete = false
-		look.Detail = txn.FailureReason(queryError(err, "looking for half messages"))
+		look.Detail = txn.FailureReason(QueryError(err, "looking for half messages"))
 	}
 	look.Complete = h.complete
 

@@ -20,13 +20,13 @@ type Inspection struct {
 func (c *Client) Inspect(ctx context.Context, broker string) (*Inspection, error) {
 	settings, err := c.remote.Admin().BrokerConfig(ctx, broker)
 	if err != nil {
-		return nil, queryError(err, "asking for the broker's settings")
+		return nil, QueryError(err, "asking for the broker's settings")
 	}
 
 	askedAt := time.Now()
 	info, err := c.remote.Admin().RuntimeInfo(ctx, broker)
 	if err != nil {
-		return nil, queryError(err, "asking for the broker's version")
+		return nil, QueryError(err, "asking for the broker's version")
 	}
 
 	now, err := brokerTime(info)

@@ -32,7 +32,7 @@ func (ix *Index) Incarnation(ctx context.Context, broker string) (txn.Incarnatio
 	connected, _ := ix.remote.ConnectedSince(broker)
 	starting := time.Since(connected) < ix.timing.ConnectTimeout && !remoting.IsCode(err, remoting.CodeNoPermission)
 	if err != nil && (starting || !refusesInfo(err)) {
-		return txn.Incarnation{}, queryError(err, "asking when the broker started")
+		return txn.Incarnation{}, QueryError(err, "asking when the broker started")
 	}
 
 	now, err := brokerTime(info)
@@ -119,7 +119,7 @@ func readError(err error) error {
 			Cause:   err,
 		}
 	}
-	return queryError(err, "reading a queue")
+	return QueryError(err, "reading a queue")
 }
 
 // Read calls visit with each message from one offset up to another, in no
@@ -196,12 +196,12 @@ func (ix *Index) toQueued(m *remoting.Message) txn.Queued {
 		return txn.Queued{UniqKey: m.UniqKey(), Torn: true, Offset: m.QueueOffset, At: time.UnixMilli(m.StoredAt)}
 	}
 
-	id := m.Properties.Get(propTxID)
+	id := m.Properties.Get(PropTxID)
 
 	return txn.Queued{
 		UniqKey: m.UniqKey(),
 		TxID:    id,
-		Kind:    m.Properties.Get(propTxKind),
+		Kind:    m.Properties.Get(PropTxKind),
 		Own:     id != "" && m.Properties.Get(remoting.PropGroup) == ix.serviceGroup,
 		Offset:  m.QueueOffset,
 		At:      time.UnixMilli(m.StoredAt),
@@ -231,7 +231,7 @@ func (ix *Index) AllQueues(ctx context.Context, topic string) ([]txn.Queue, erro
 
 	var queues []txn.Queue
 	for _, share := range route.Queues {
-		queues = appendQueues(queues, share.Broker, share.Read)
+		queues = AppendQueues(queues, share.Broker, share.Read)
 	}
 
 	return queues, nil

@@ -81,7 +81,7 @@ func (ix *Index) isQueued(ctx context.Context, q txn.Queue, m *remoting.Message)
 func (ix *Index) Locate(ctx context.Context, topic string, q txn.Queue, uniqKey string) (txn.Located, error) {
 	found, err := ix.findInIndex(ctx, topic, q, uniqKey, time.Time{})
 	if err != nil && !cannotRead(err) {
-		return txn.Located{}, queryError(err, "looking for a message in the index")
+		return txn.Located{}, QueryError(err, "looking for a message in the index")
 	}
 
 	return txn.Located{InQueue: len(found.offsets) > 0, LoggedAt: found.loggedAt}, nil
@@ -92,7 +92,7 @@ func (ix *Index) Locate(ctx context.Context, topic string, q txn.Queue, uniqKey 
 func (ix *Index) CommittedHalves(ctx context.Context, m txn.Message) (sentAt []time.Time, err error) {
 	indexed, err := ix.remote.Reader().QueryByUniqKey(ctx, m.Queue.Broker, m.Topic, m.UniqKey, time.Time{}, time.Time{})
 	if err != nil {
-		return nil, queryError(err, "looking for committed half messages in the index")
+		return nil, QueryError(err, "looking for committed half messages in the index")
 	}
 
 	for _, found := range indexed {
@@ -110,7 +110,7 @@ func (ix *Index) Attempts(ctx context.Context, id string) (halves []txn.Message,
 	for _, broker := range ix.Brokers() {
 		indexed, err := ix.remote.Reader().QueryByKey(ctx, broker, ix.halfTopicOf(broker), id)
 		if err != nil {
-			return nil, queryError(err, "looking for the half messages of a transaction in the index")
+			return nil, QueryError(err, "looking for the half messages of a transaction in the index")
 		}
 		if len(indexed) >= remoting.MaxByKey { // the broker may have left some out
 			return nil, nil
@@ -119,7 +119,7 @@ func (ix *Index) Attempts(ctx context.Context, id string) (halves []txn.Message,
 		for i := range indexed {
 			half := &indexed[i]
 			isPassedOn := half.Properties.Get(propMaxOffset) != ""
-			if half.Properties.Get(propTxID) == id && !isPassedOn {
+			if half.Properties.Get(PropTxID) == id && !isPassedOn {
 				halves = append(halves, fromStoredHalf(broker, half))
 			}
 		}

@@ -14,10 +14,10 @@ import (
 
 // The properties that consumers can rely on, in addition to RocketMQ's own.
 const (
-	propTxID        = "TX_ID"
-	propTxKind      = "TX_KIND"
+	PropTxID        = "TX_ID"
+	PropTxKind      = "TX_KIND"
 	propTxParent    = "TX_PARENT"
-	propTraceparent = "traceparent"
+	PropTraceparent = "traceparent"
 )
 
 // propTransactionID is a property that the broker adds to committed half
@@ -28,9 +28,9 @@ const propTransactionID = "__transactionId__"
 // they pull. No release has let users set it.
 const propMaxOffset = "MAX_OFFSET"
 
-// properties returns the properties that half messages and normal ones have in
+// Properties returns the properties that half messages and normal ones have in
 // common.
-func properties(m *txn.Message) remoting.Properties {
+func Properties(m *txn.Message) remoting.Properties {
 	return appendProperties(make(remoting.Properties, 0, usualPropertyCount+len(m.Properties)), m)
 }
 
@@ -52,12 +52,12 @@ func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties
 		add(remoting.PropMessageGroup, m.ShardKey)
 	}
 
-	add(propTxID, m.TxID)
-	add(propTxKind, m.Kind)
+	add(PropTxID, m.TxID)
+	add(PropTxKind, m.Kind)
 	if !txn.HasSeparator(m.Parent) { // rows of earlier releases may have any parent and any trace context
 		add(propTxParent, m.Parent)
 	}
-	add(propTraceparent, m.Trace())
+	add(PropTraceparent, m.Trace())
 
 	if len(m.Properties) > 0 { // sorting allocates even for an empty map
 		for _, name := range slices.Sorted(maps.Keys(m.Properties)) {
@@ -83,7 +83,7 @@ func keysOf(m *txn.Message) string {
 
 // halfProperties returns the properties of a half message, with its immunity.
 func halfProperties(m *txn.Message) remoting.Properties {
-	p := properties(m)
+	p := Properties(m)
 	if m.Immunity > 0 {
 		p = append(p, remoting.Property{Name: remoting.PropImmunity, Value: strconv.Itoa(int(m.Immunity.Seconds()))})
 	}
@@ -103,7 +103,7 @@ func sendRequest(m *txn.Message) *remoting.SendRequest {
 		Topic:      m.Topic,
 		QueueID:    m.Queue.ID,
 		UniqKey:    m.UniqKey,
-		Properties: properties(m),
+		Properties: Properties(m),
 		Body:       m.Body,
 	}
 }
@@ -117,9 +117,9 @@ func fromStoredMessage(broker string, m *remoting.Message) txn.Message {
 		Topic:       m.Topic,
 		Tag:         p.Get(remoting.PropTags),
 		ShardKey:    p.Get(remoting.PropShardingKey),
-		TxID:        p.Get(propTxID),
-		Kind:        p.Get(propTxKind),
-		Traceparent: p.Get(propTraceparent),
+		TxID:        p.Get(PropTxID),
+		Kind:        p.Get(PropTxKind),
+		Traceparent: p.Get(PropTraceparent),
 		Body:        m.Body,
 		Keys:        []string{},
 		Queue:       txn.Queue{Broker: broker, ID: int(m.QueueID)},

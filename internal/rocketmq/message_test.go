@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -29,14 +28,8 @@ func TestMessageGroup(t *testing.T) {
 			"",
 		},
 	} {
-		if got := properties(&tt.m).Get("__SHARDINGKEY"); got != tt.want {
+		if got := Properties(&tt.m).Get("__SHARDINGKEY"); got != tt.want {
 			t.Errorf("%s: got the group %q, want %q", name, got, tt.want)
 		}
-	}
-
-	m := proxiedMessage(&txn.Message{ShardKey: "k"}, proxy.TypeFIFO, "k~1")
-	if m.Group != "k~1" || m.Properties["__SHARDINGKEY"] != "" {
-		t.Errorf("behind a proxy: got the group %q and the properties %v, want the group only in its own field",
-			m.Group, m.Properties)
 	}
 }

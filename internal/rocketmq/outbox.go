@@ -48,7 +48,7 @@ func (s *Sender) sendOnce(m *txn.Message, send func() (remoting.SendResult, erro
 		return err
 	}
 	if result.Status != remoting.SendOK {
-		return unsafeStoreError(result.Status, txn.MaybeSent)
+		return UnsafeStoreError(result.Status, txn.MaybeSent)
 	}
 
 	failpoint.Hit("relay-answered")

@@ -88,8 +88,16 @@ func ceilMillis(at time.Time) int64 {
 	return ms
 }
 
+// PlainSize returns the size of a message without its message group, and without
+// the properties that only a Sender adds.
+func PlainSize(m *txn.Message) int {
+	b := batchMessage(m)
+	b.Properties = withoutGroup(b.Properties)
+	return b.Size()
+}
+
 func batchMessage(m *txn.Message) remoting.BatchMessage {
-	return remoting.BatchMessage{UniqKey: m.UniqKey, Properties: properties(m), Body: m.Body}
+	return remoting.BatchMessage{UniqKey: m.UniqKey, Properties: Properties(m), Body: m.Body}
 }
 
 func (s *Sender) batchRequest(list []txn.Message) *remoting.BatchRequest {
@@ -111,7 +119,7 @@ func (s *Sender) batchRequest(list []txn.Message) *remoting.BatchRequest {
 	}
 	if size > txn.MaxMessageSize { // the batch may fit without stamps and message groups
 		for i := range b.Messages {
-			b.Messages[i].Properties = withoutGroup(properties(&list[i]))
+			b.Messages[i].Properties = withoutGroup(Properties(&list[i]))
 		}
 	}
 

@@ -43,7 +43,7 @@ func describeAnswer(answer *remoting.BrokerError) string {
 		name = "code " + strconv.Itoa(answer.Code)
 	}
 
-	if remark := sanitizeRemark(answer.Remark); remark != "" {
+	if remark := SanitizeRemark(answer.Remark); remark != "" {
 		name += " (" + remark + ")"
 	}
 
@@ -68,10 +68,10 @@ var (
 	laterLinesPattern = regexp.MustCompile(`(?s)[\r\n].*`)
 )
 
-// sanitizeRemark returns the part of a broker's error text that is safe to show
+// SanitizeRemark returns the part of a broker's error text that is safe to show
 // to API clients: the first line without addresses and access keys, and only
 // the name of an exception.
-func sanitizeRemark(text string) string {
+func SanitizeRemark(text string) string {
 	text = laterLinesPattern.ReplaceAllString(text, "")
 	text = exceptionPattern.ReplaceAllString(text, "$1")
 	text = userPattern.ReplaceAllString(text, "the user")

@@ -40,7 +40,7 @@ func (ix *Index) StoreOffset(ctx context.Context, t *txn.Truncation, group strin
 // may avoid.
 func refusalOf(err error) (string, error) {
 	if !isDenial(err) {
-		return "", queryError(err, "resetting a consumer group's offset")
+		return "", QueryError(err, "resetting a consumer group's offset")
 	}
 
 	answer, _ := errors.AsType[*remoting.BrokerError](err)

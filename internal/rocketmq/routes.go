@@ -40,7 +40,7 @@ func (r *Routes) Queues(ctx context.Context, topic string) ([]txn.Queue, error) 
 		return nil, err
 	}
 	if len(known.list) == 0 {
-		return nil, noQueueError(nil, "topic %s has no queue that can be written and is read by consumers", topic)
+		return nil, NoQueueError(nil, "topic %s has no queue that can be written and is read by consumers", topic)
 	}
 
 	return known.list, nil
@@ -62,7 +62,7 @@ func (r *Routes) loadQueues(ctx context.Context, topic string) (queueList, error
 		return queueList{}, r.topicError(topic, err)
 	}
 	if route.Static {
-		return queueList{}, settingsError(nil,
+		return queueList{}, SettingsError(nil,
 			"topic %s is a static topic (mqadmin updateStaticTopic), whose queue ids no selector supports; "+
 				"create another topic with txsvc topics create", topic)
 	}
@@ -87,12 +87,12 @@ func (r *Routes) topicError(topic string, err error) *txn.SendError {
 
 	brokers := r.remote.Status().Brokers
 	if len(brokers) == 0 {
-		return noQueueError(err, textNoBroker, topic)
+		return NoQueueError(err, textNoBroker, topic)
 	}
 
 	for _, broker := range brokers {
 		if !broker.Ready() {
-			return noQueueError(err, "%s", txn.UnknownTopicReason(topic, broker.Name))
+			return NoQueueError(err, "%s", txn.UnknownTopicReason(topic, broker.Name))
 		}
 	}
 
@@ -130,27 +130,30 @@ func javaQueues(route *remoting.Route) (txn.JavaQueues, error) {
 			items := strings.Split(part, ":")
 			n, err := strconv.Atoi(items[min(1, len(items)-1)])
 			if len(items) < 2 || err != nil {
-				return java, settingsError(err,
+				return java, SettingsError(err,
 					"topic %s has an order configuration that no Java client can read either; "+
 						"the format is broker-a:4;broker-b:4", route.Topic)
 			}
-			java.Queues = appendQueues(java.Queues, items[0], n)
+			java.Queues = AppendQueues(java.Queues, items[0], n)
 		}
 	default:
 		for _, q := range route.Queues {
-			java.Queues = appendQueues(java.Queues, q.Broker, q.Writable())
+			java.Queues = AppendQueues(java.Queues, q.Broker, q.Writable())
 		}
 		slices.SortFunc(java.Queues, txn.Queue.Compare)
 	}
 
 	if len(java.Queues) == 0 {
-		return java, noQueueError(nil, "topic %s has no queue that producers in Java would choose", route.Topic)
+		return java, NoQueueError(nil, "topic %s has no queue that producers in Java would choose", route.Topic)
 	}
 	return java, nil
 }
 
-// appendQueues appends the first n queues of a broker.
-func appendQueues(list []txn.Queue, broker string, n int) []txn.Queue {
+// TopicType implements routing.Broker. Brokers ignore a topic's type.
+func (*Routes) TopicType(string) txn.TopicType { return "" }
+
+// AppendQueues appends the first n queues of a broker.
+func AppendQueues(list []txn.Queue, broker string, n int) []txn.Queue {
 	for id := range n {
 		list = append(list, txn.Queue{Broker: broker, ID: id})
 	}
@@ -160,7 +163,7 @@ func appendQueues(list []txn.Queue, broker string, n int) []txn.Queue {
 func usableQueues(route *remoting.Route) []txn.Queue {
 	var list []txn.Queue
 	for _, q := range route.Queues {
-		list = appendQueues(list, q.Broker, q.Usable())
+		list = AppendQueues(list, q.Broker, q.Usable())
 	}
 	slices.SortFunc(list, txn.Queue.Compare)
 
@@ -238,7 +241,7 @@ func (r *Routes) Removed(ctx context.Context, topic string, q txn.Queue) (bool, 
 	if share, ok := shareOf(route, q.Broker); ok {
 		switch {
 		case share.Readable() < share.Read:
-			return false, settingsError(nil, "consumers must not read topic %s on broker %s now", topic, q.Broker)
+			return false, SettingsError(nil, "consumers must not read topic %s on broker %s now", topic, q.Broker)
 		case q.ID < share.Read:
 			return false, nil
 		}
@@ -250,11 +253,11 @@ func (r *Routes) Removed(ctx context.Context, topic string, q txn.Queue) (bool, 
 
 	masters, err := r.remote.Masters(ctx)
 	if err != nil {
-		return false, queryError(err, "asking for the brokers")
+		return false, QueryError(err, "asking for the brokers")
 	}
 	if !slices.Contains(masters, q.Broker) {
 		err := errors.New("name servers do not list the broker " + q.Broker)
-		return false, queryError(err, "asking for the brokers")
+		return false, QueryError(err, "asking for the brokers")
 	}
 
 	return r.brokerLacksQueue(ctx, topic, q)
@@ -271,7 +274,7 @@ func (r *Routes) brokerLacksQueue(ctx context.Context, topic string, q txn.Queue
 	case remoting.IsCode(err, remoting.CodeTopicNotExist), remoting.IsCode(err, remoting.CodeNotSupported):
 		return true, nil
 	case err != nil:
-		return false, queryError(err, "asking the broker whether it has the queue")
+		return false, QueryError(err, "asking the broker whether it has the queue")
 	}
 
 	return q.ID >= share.Read, nil

@@ -52,7 +52,7 @@ func (s *Sender) storeHalf(ctx context.Context, m txn.Message) (txn.Half, error)
 			s.log.InfoContext(ctx, "END_TRANSACTION failed; rollback not confirmed, left to a check-back",
 				"message_id", h.UniqKey, "error", err)
 		}
-		return txn.Half{}, unsafeStoreError(result.Status, txn.Unsent)
+		return txn.Half{}, UnsafeStoreError(result.Status, txn.Unsent)
 	}
 
 	return h, nil

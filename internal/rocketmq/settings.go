@@ -52,7 +52,7 @@ func (c *cluster) Refusals(ctx context.Context, m *txn.Message) []*txn.SendError
 	keyless := len(m.Keys) == 0 && m.TxID == ""
 	if keyless && c.remote.BrokerVersion(m.Queue.Broker) >= remoting.VersionTimer &&
 		c.isCompacted(ctx, brokerTopic{m.Queue.Broker, m.Topic}) {
-		refusals = append(refusals, invalidFieldError(txn.FieldKeys, textKeyMissing))
+		refusals = append(refusals, InvalidFieldError(txn.FieldKeys, textKeyMissing))
 	}
 
 	return refusals

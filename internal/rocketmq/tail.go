@@ -76,7 +76,7 @@ func (c *Client) ReadAll(ctx context.Context, topic string, handle func(TailedMe
 		if b.Readable < b.Read {
 			return fmt.Errorf("broker %s does not permit reading topic %s", b.Broker, topic)
 		}
-		queues = appendQueues(queues, b.Broker, b.Readable)
+		queues = AppendQueues(queues, b.Broker, b.Readable)
 	}
 
 	// Find all ends first, so that new messages cannot keep the reader busy.

@@ -78,7 +78,7 @@ func (ix *Index) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
 	case remoting.IsCode(err, remoting.CodeNoPermission):
 		return txn.ReachNothing, &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonWithheld, Cause: err}
 	case err != nil:
-		return txn.ReachNothing, queryError(err, "checking whether the half message has reached its queue and the index")
+		return txn.ReachNothing, QueryError(err, "checking whether the half message has reached its queue and the index")
 	case end > h.QueueOffset:
 		return txn.ReachQueue, nil
 	default:
@@ -100,7 +100,7 @@ func (ix *Index) Visible(
 	if txn.ReasonOf(err) == txn.ReasonSearching {
 		return txn.Copies{}, err
 	}
-	return copies, queryError(err, "checking whether the message is visible")
+	return copies, QueryError(err, "checking whether the message is visible")
 }
 
 func (ix *Index) countVisible(

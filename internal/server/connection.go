@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -26,7 +26,7 @@ func (c *connection) join(ctx context.Context, g *generation) error {
 	c.newest = g
 	c.mu.Unlock()
 
-	if proxied, ok := c.Messaging.(*rocketmq.Proxied); ok {
+	if proxied, ok := c.Messaging.(*proxy.Client); ok {
 		proxied.SetAcceptedQueues(g.router.Accepted)
 	}
 

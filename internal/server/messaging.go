@@ -10,6 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy/transport"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -46,7 +47,7 @@ type Messaging interface {
 }
 
 // Proxied returns a client of the proxy that the settings name.
-func (c Cluster) Proxied(log *slog.Logger) (*rocketmq.Proxied, error) {
+func (c Cluster) Proxied(log *slog.Logger) (*proxy.Client, error) {
 	timing := txn.DefaultTiming()
 	conn, err := transport.New(transport.Config{
 		Address:   c.Proxy,
@@ -61,7 +62,7 @@ func (c Cluster) Proxied(log *slog.Logger) (*rocketmq.Proxied, error) {
 		return nil, err
 	}
 
-	return rocketmq.NewProxied(proxy.New(c.Proxy, c.Namespace, conn), timing, log), nil
+	return proxy.New(wire.New(c.Proxy, c.Namespace, conn), timing, log), nil
 }
 
 // open returns a client of the name servers or of the proxy, as configured.
@@ -83,7 +84,7 @@ func (g *generation) adaptToClient(flowConfig *flow.Config, ports *delivery.Port
 		ports.Index = mq
 		ports.Logs = mq
 		ports.Consumers = mq
-	case *rocketmq.Proxied:
+	case *proxy.Client:
 		ports.Broker = mq
 		ports.Proxy = mq
 		ports.Receipts = g.store

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy/transport"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/manual"
@@ -62,7 +62,7 @@ func checkConsumers(t *testing.T, c *containers) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	clients := proxy.New(address, "", conn)
+	clients := wire.New(address, "", conn)
 	defer clients.Close()
 	await.Success(t, 2*time.Minute, func() error {
 		_, err := clients.Route(t.Context(), "orders")

@@ -1,5 +1,5 @@
 // Package transport carries requests to a RocketMQ 5 proxy over gRPC. It is
-// separate from package proxy, so that programs without a proxy do not depend
+// separate from package wire, so that programs without a proxy do not depend
 // on gRPC.
 package transport
 
@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 )
 
 const (
@@ -97,13 +97,13 @@ func New(c Config) (*Conn, error) {
 	return &Conn{config: c, conn: conn}, nil
 }
 
-// Redial implements proxy.Conn.
-func (c *Conn) Redial() (proxy.Conn, error) { return New(c.config) }
+// Redial implements wire.Conn.
+func (c *Conn) Redial() (wire.Conn, error) { return New(c.config) }
 
 // Close ends the connection.
 func (c *Conn) Close() error { return c.conn.Close() }
 
-// Call implements proxy.Conn.
+// Call implements wire.Conn.
 func (c *Conn) Call(ctx context.Context, method string, request []byte) (answer []byte, err error) {
 	var remote peer.Peer
 	err = c.conn.Invoke(c.withSignature(ctx), method, request, &answer, grpc.Peer(&remote))
@@ -111,7 +111,7 @@ func (c *Conn) Call(ctx context.Context, method string, request []byte) (answer 
 	case err == nil:
 		return answer, nil
 	case remote.Addr == nil: // the request never got a connection
-		return nil, fmt.Errorf("%w: %w", proxy.ErrNotSent, err)
+		return nil, fmt.Errorf("%w: %w", wire.ErrNotSent, err)
 	default:
 		return nil, fmt.Errorf("asking the proxy: %w", err)
 	}
@@ -122,8 +122,8 @@ func (c *Conn) Call(ctx context.Context, method string, request []byte) (answer 
 // would let one large message end the stream.
 const maxStreamMessage = 130 << 20
 
-// Open implements proxy.Conn.
-func (c *Conn) Open(ctx context.Context, method string) (proxy.Stream, error) {
+// Open implements wire.Conn.
+func (c *Conn) Open(ctx context.Context, method string) (wire.Stream, error) {
 	both := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 	opened, err := c.conn.NewStream(c.withSignature(ctx), both, method, grpc.MaxCallRecvMsgSize(maxStreamMessage))
 	if err != nil {
@@ -135,10 +135,10 @@ func (c *Conn) Open(ctx context.Context, method string) (proxy.Stream, error) {
 
 type stream struct{ grpc grpc.ClientStream }
 
-// Send implements proxy.Stream.
+// Send implements wire.Stream.
 func (s stream) Send(request []byte) error { return s.grpc.SendMsg(request) }
 
-// Receive implements proxy.Stream.
+// Receive implements wire.Stream.
 func (s stream) Receive() (answer []byte, err error) {
 	if err := s.grpc.RecvMsg(&answer); err != nil {
 		return nil, fmt.Errorf("reading the proxy's stream: %w", err)

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 )
 
 // TestNamespace: the official clients send it in a header, and in field 1 of each
@@ -43,12 +43,12 @@ func TestNamespace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	client := proxy.New(socket.Addr().String(), "rmq-1", conn)
+	client := wire.New(socket.Addr().String(), "rmq-1", conn)
 	defer client.Close()
 
 	// Both calls fail, because the server sends no answer.
 	_, _ = client.Route(t.Context(), "orders")
-	_, _ = client.Send(t.Context(), &proxy.Message{Topic: "orders"})
+	_, _ = client.Send(t.Context(), &wire.Message{Topic: "orders"})
 
 	if got := requests.Load(); got < 2 {
 		t.Errorf("got %d requests, want a route query and a send", got)

@@ -1,18 +1,18 @@
-package rocketmq
+package proxy
 
 import (
 	"log/slog"
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // A broker is known as long as any topic lists it. Each letter is a broker.
 func TestProxiedBrokersFollowTheRoutes(t *testing.T) {
 	t.Parallel()
-	p := NewProxied(nil, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+	p := New(nil, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 
 	for _, step := range []struct{ topic, brokers, want string }{
 		{"t", "ba", "ab"},
@@ -22,11 +22,11 @@ func TestProxiedBrokersFollowTheRoutes(t *testing.T) {
 		{"u", "", "a"},
 		{"t", "", ""},
 	} {
-		var route *proxiedRoute
+		var route *knownRoute
 		if step.brokers != "" {
-			route = &proxiedRoute{Route: &proxy.Route{}}
+			route = &knownRoute{Route: &wire.Route{}}
 			for _, name := range step.brokers {
-				route.Brokers = append(route.Brokers, proxy.Share{Broker: string(name)})
+				route.Brokers = append(route.Brokers, wire.Share{Broker: string(name)})
 			}
 		}
 

@@ -1,4 +1,4 @@
-package rocketmq
+package proxy
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -42,11 +42,11 @@ type scriptedProxy struct {
 
 func (s *scriptedProxy) Close() error { return nil }
 
-func (*scriptedProxy) Open(context.Context, string) (proxy.Stream, error) {
+func (*scriptedProxy) Open(context.Context, string) (wire.Stream, error) {
 	return nil, io.ErrUnexpectedEOF
 }
 
-func (s *scriptedProxy) Redial() (proxy.Conn, error) {
+func (s *scriptedProxy) Redial() (wire.Conn, error) {
 	s.opened++
 	return cmp.Or(s.successor, s), nil
 }
@@ -57,9 +57,9 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	answer := wirePart(1, wireNumber(1, int(proxy.CodeOK)))
+	answer := wirePart(1, wireNumber(1, int(wire.CodeOK)))
 	if s.listed == "" {
-		return wirePart(1, wireNumber(1, int(proxy.CodeTopicNotFound))), nil
+		return wirePart(1, wireNumber(1, int(wire.CodeTopicNotFound))), nil
 	}
 
 	if strings.HasSuffix(method, "QueryRoute") {
@@ -67,9 +67,9 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 			return nil, io.ErrUnexpectedEOF
 		}
 
-		topicType := proxy.TypeFIFO
+		topicType := wire.TypeFIFO
 		if s.untyped {
-			topicType = proxy.TypeUnspecified
+			topicType = wire.TypeUnspecified
 		}
 
 		queues := func(broker byte) []byte {
@@ -89,7 +89,7 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 
 	// Only the empty body follows the group.
 	group := string(request[bytes.LastIndex(request, []byte("key")) : len(request)-2])
-	place := proxy.Place{Count: 4 * len(s.listed)}
+	place := wire.Place{Count: 4 * len(s.listed)}
 	for !place.Receives(group) {
 		place.Index++
 	}
@@ -102,7 +102,7 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 	s.stored = append(s.stored, q)
 	switch {
 	case s.timesOut:
-		return wirePart(1, wireNumber(1, int(proxy.CodeProxyTimeout))), nil
+		return wirePart(1, wireNumber(1, int(wire.CodeProxyTimeout))), nil
 	case s.hangs:
 		s.mu.Unlock()
 		defer s.mu.Lock()
@@ -114,8 +114,8 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 	}
 }
 
-func (s *scriptedProxy) client(accepted string) *Proxied {
-	p := NewProxied(proxy.New("proxy:8081", "", s), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+func (s *scriptedProxy) client(accepted string) *Client {
+	p := New(wire.New("proxy:8081", "", s), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 	p.SetAcceptedQueues(func(string) (queues []txn.Queue) {
 		for i := range 4 * len(accepted) {
 			queues = append(queues, txn.Queue{Broker: accepted[i/4:][:1], ID: i % 4})

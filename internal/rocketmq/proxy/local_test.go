@@ -1,4 +1,4 @@
-package rocketmq
+package proxy
 
 import (
 	"bytes"
@@ -10,7 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -26,7 +27,7 @@ func (s *addressingProxy) Call(ctx context.Context, method string, request []byt
 	}
 
 	address := func(host string) []byte { return wirePart(2, wirePart(1, []byte(host)), wireNumber(2, 8081)) }
-	answer := wireStatus(proxy.CodeOK)
+	answer := wireStatus(wire.CodeOK)
 	for i, host := range s.hosts {
 		endpoints := address(host)
 		if host == "" {
@@ -44,26 +45,26 @@ func (s *addressingProxy) Call(ctx context.Context, method string, request []byt
 // broker. So the client sends nothing whose queue could be on another one.
 func TestLocalModeIsRefused(t *testing.T) {
 	for name, tc := range map[string]struct {
-		topicType proxy.MessageType
+		topicType wire.MessageType
 		hosts     []string
 		refused   bool
 	}{
-		"two machines":          {proxy.TypeFIFO, []string{"10.0.0.1", "10.0.0.2"}, true},
-		"two host names":        {proxy.TypeFIFO, []string{"broker-a", "broker-b"}, true},
-		"one machine":           {proxy.TypeFIFO, []string{"10.0.0.1", "10.0.0.1"}, true},
-		"localhost":             {proxy.TypeFIFO, []string{"localhost", "localhost"}, true},
-		"half messages":         {proxy.TypeTransaction, []string{"10.0.0.1", "10.0.0.2"}, true},
-		"one broker":            {proxy.TypeFIFO, []string{"10.0.0.1"}, false},
-		"no queue is promised":  {proxy.TypeNormal, []string{"10.0.0.1", "10.0.0.2"}, false},
-		"Cluster mode":          {proxy.TypeFIFO, []string{"", ""}, false},
-		"a provider's endpoint": {proxy.TypeFIFO, []string{"mq.example", "mq.example"}, false},
+		"two machines":          {wire.TypeFIFO, []string{"10.0.0.1", "10.0.0.2"}, true},
+		"two host names":        {wire.TypeFIFO, []string{"broker-a", "broker-b"}, true},
+		"one machine":           {wire.TypeFIFO, []string{"10.0.0.1", "10.0.0.1"}, true},
+		"localhost":             {wire.TypeFIFO, []string{"localhost", "localhost"}, true},
+		"half messages":         {wire.TypeTransaction, []string{"10.0.0.1", "10.0.0.2"}, true},
+		"one broker":            {wire.TypeFIFO, []string{"10.0.0.1"}, false},
+		"no queue is promised":  {wire.TypeNormal, []string{"10.0.0.1", "10.0.0.2"}, false},
+		"Cluster mode":          {wire.TypeFIFO, []string{"", ""}, false},
+		"a provider's endpoint": {wire.TypeFIFO, []string{"mq.example", "mq.example"}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			remote := &addressingProxy{typedProxy: typedProxy{topicType: tc.topicType}, hosts: tc.hosts}
-			p := NewProxied(proxy.New("10.0.0.1:8081", "", remote), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+			p := New(wire.New("10.0.0.1:8081", "", remote), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 
 			queue := txn.Queue{Broker: "a"}
-			if tc.topicType == proxy.TypeNormal {
+			if tc.topicType == wire.TypeNormal {
 				queue = txn.AnyQueue
 			}
 			err := p.Send(t.Context(), keyedMessage(1, queue), time.Time{})
@@ -72,7 +73,7 @@ func TestLocalModeIsRefused(t *testing.T) {
 			}
 
 			_, javaErr := p.JavaQueues(t.Context(), "t")
-			namesMode := func(c Check) bool { return c.Err != nil && strings.Contains(c.Err.Error(), "Local mode") }
+			namesMode := func(c rocketmq.Check) bool { return c.Err != nil && strings.Contains(c.Err.Error(), "Local mode") }
 			checks := p.Check(t.Context(), []string{"t"})
 			if slices.ContainsFunc(checks, namesMode) != tc.refused || (javaErr != nil) != tc.refused {
 				t.Errorf("got %+v and %v, want failures that name the mode: %t", checks, javaErr, tc.refused)

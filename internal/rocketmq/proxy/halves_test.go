@@ -1,4 +1,4 @@
-package rocketmq
+package proxy
 
 import (
 	"context"
@@ -11,17 +11,18 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // typedProxy is a proxy with one queue, on broker "a". It gives answers that a
 // test cannot get from a real proxy at a chosen moment.
 type typedProxy struct {
-	proxy.Conn
-	topicType proxy.MessageType
-	codes     map[string]proxy.Code // by method; missing: OK
-	calls     []string              // the methods, apart from route queries
+	wire.Conn
+	topicType wire.MessageType
+	codes     map[string]wire.Code // by method; missing: OK
+	calls     []string             // the methods, apart from route queries
 
 	silent  atomic.Bool // streams answer nothing
 	streams atomic.Int64
@@ -36,11 +37,11 @@ func wirePart(field int, parts ...[]byte) []byte {
 	return append(binary.AppendUvarint([]byte{byte(field<<3 | 2)}, uint64(len(value))), value...)
 }
 
-func wireStatus(code proxy.Code) []byte { return wirePart(1, wireNumber(1, int(code))) }
+func wireStatus(code wire.Code) []byte { return wirePart(1, wireNumber(1, int(code))) }
 
 func (*typedProxy) Close() error { return nil }
 
-func (s *typedProxy) Redial() (proxy.Conn, error) { return s, nil }
+func (s *typedProxy) Redial() (wire.Conn, error) { return s, nil }
 
 func (s *typedProxy) Call(_ context.Context, method string, _ []byte) ([]byte, error) {
 	method = path.Base(method)
@@ -50,17 +51,17 @@ func (s *typedProxy) Call(_ context.Context, method string, _ []byte) ([]byte, e
 		}
 
 		queue := wirePart(2, wireNumber(3, 4), wirePart(4, wirePart(1, []byte("a"))), wireNumber(5, int(s.topicType)))
-		return append(wireStatus(proxy.CodeOK), queue...), nil
+		return append(wireStatus(wire.CodeOK), queue...), nil
 	}
 
 	s.calls = append(s.calls, method)
 	if code, ok := s.codes[method]; ok {
 		return wireStatus(code), nil
 	}
-	return wireStatus(proxy.CodeOK), nil
+	return wireStatus(wire.CodeOK), nil
 }
 
-func (s *typedProxy) Open(ctx context.Context, _ string) (proxy.Stream, error) {
+func (s *typedProxy) Open(ctx context.Context, _ string) (wire.Stream, error) {
 	s.streams.Add(1)
 	return echoStream{ended: ctx.Done(), silent: &s.silent, answers: make(chan []byte, 1)}, nil
 }
@@ -74,7 +75,7 @@ type echoStream struct {
 
 func (s echoStream) Send([]byte) error {
 	if !s.silent.Load() {
-		s.answers <- wireStatus(proxy.CodeOK)
+		s.answers <- wireStatus(wire.CodeOK)
 	}
 	return nil
 }
@@ -88,10 +89,10 @@ func (s echoStream) Receive() ([]byte, error) {
 	}
 }
 
-func (s *typedProxy) start(t *testing.T, handle CheckbackHandler) *Proxied {
+func (s *typedProxy) start(t *testing.T, handle rocketmq.CheckbackHandler) *Client {
 	t.Helper()
 
-	p := NewProxied(proxy.New("proxy:8081", "", s), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+	p := New(wire.New("proxy:8081", "", s), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 	if err := p.Start(t.Context(), []string{"t"}, handle); err != nil {
 		t.Fatal(err)
 	}
@@ -107,17 +108,17 @@ func TestHalfMessageNeedsItsCommit(t *testing.T) {
 	const send, end = "SendMessage", "EndTransaction"
 
 	for name, tc := range map[string]struct {
-		codes     map[string]proxy.Code
+		codes     map[string]wire.Code
 		calls     []string
 		maybeSent bool
 	}{
 		"committed":               {nil, []string{send, end}, false},
-		"the proxy has restarted": {map[string]proxy.Code{end: 50001}, []string{send, end}, true},
-		"the commit is throttled": {map[string]proxy.Code{end: proxy.CodeTooManyRequests}, []string{send, end}, true},
-		"no slave has the half":   {map[string]proxy.Code{send: proxy.CodeHANotAvailable}, []string{send}, true},
+		"the proxy has restarted": {map[string]wire.Code{end: 50001}, []string{send, end}, true},
+		"the commit is throttled": {map[string]wire.Code{end: wire.CodeTooManyRequests}, []string{send, end}, true},
+		"no slave has the half":   {map[string]wire.Code{send: wire.CodeHANotAvailable}, []string{send}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			remote := &typedProxy{topicType: proxy.TypeTransaction, codes: tc.codes}
+			remote := &typedProxy{topicType: wire.TypeTransaction, codes: tc.codes}
 			_, err := remote.start(t, nil).Publish(t.Context(), []txn.Message{keyedMessage(1, txn.Queue{Broker: "a"})})
 
 			if (err != nil) != tc.maybeSent || txn.IsMaybeSent(err) != tc.maybeSent || !slices.Equal(remote.calls, tc.calls) {
@@ -131,7 +132,7 @@ func TestHalfMessageNeedsItsCommit(t *testing.T) {
 // It replaces a silent one, and is degraded meanwhile.
 func TestSilentStreamIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		remote := &typedProxy{topicType: proxy.TypeTransaction}
+		remote := &typedProxy{topicType: wire.TypeTransaction}
 		p := remote.start(t, func(context.Context, txn.Message, txn.Half) {})
 
 		time.Sleep(time.Second)
@@ -142,7 +143,7 @@ func TestSilentStreamIsReplaced(t *testing.T) {
 			remote.silent.Store(step.silent)
 			time.Sleep(3 * registerInterval)
 
-			degraded := slices.ContainsFunc(p.Check(t.Context(), nil), func(c Check) bool { return c.Degrades })
+			degraded := slices.ContainsFunc(p.Check(t.Context(), nil), func(c rocketmq.Check) bool { return c.Degrades })
 			if got := remote.streams.Load(); got != step.streams || degraded != step.silent {
 				t.Errorf("got %d streams, degraded: %t; want %d, %t", got, degraded, step.streams, step.silent)
 			}
@@ -154,9 +155,9 @@ func TestSilentStreamIsReplaced(t *testing.T) {
 // takes no check-backs away from the service.
 func TestOnlyTransactionTopicsListen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fifo := &typedProxy{topicType: proxy.TypeFIFO}
+		fifo := &typedProxy{topicType: wire.TypeFIFO}
 		fifo.start(t, func(context.Context, txn.Message, txn.Half) {})
-		doctor := &typedProxy{topicType: proxy.TypeTransaction}
+		doctor := &typedProxy{topicType: wire.TypeTransaction}
 		doctor.start(t, nil)
 
 		time.Sleep(time.Minute)
@@ -170,15 +171,15 @@ func TestOnlyTransactionTopicsListen(t *testing.T) {
 // does not allow its queue.
 func TestQueueContradictsType(t *testing.T) {
 	for _, tc := range []struct {
-		topicType proxy.MessageType
+		topicType wire.MessageType
 		queue     txn.Queue
 		want      bool
 	}{
-		{proxy.TypeNormal, txn.AnyQueue, false},
-		{proxy.TypeNormal, txn.Queue{Broker: "a"}, true},
-		{proxy.TypeFIFO, txn.AnyQueue, true},
-		{proxy.TypeTransaction, txn.Queue{Broker: "a"}, false},
-		{proxy.TypeUnspecified, txn.AnyQueue, false},
+		{wire.TypeNormal, txn.AnyQueue, false},
+		{wire.TypeNormal, txn.Queue{Broker: "a"}, true},
+		{wire.TypeFIFO, txn.AnyQueue, true},
+		{wire.TypeTransaction, txn.Queue{Broker: "a"}, false},
+		{wire.TypeUnspecified, txn.AnyQueue, false},
 	} {
 		p := (&typedProxy{topicType: tc.topicType}).start(t, nil)
 
@@ -191,8 +192,8 @@ func TestQueueContradictsType(t *testing.T) {
 
 // TestListeningNeedsRoutes: a topic without an answer may be a TRANSACTION topic.
 func TestListeningNeedsRoutes(t *testing.T) {
-	for code, want := range map[proxy.Code]bool{50001: false, proxy.CodeTooManyRequests: false, proxy.CodeTopicNotFound: true} {
-		remote := &typedProxy{codes: map[string]proxy.Code{"QueryRoute": code}}
+	for code, want := range map[wire.Code]bool{50001: false, wire.CodeTooManyRequests: false, wire.CodeTopicNotFound: true} {
+		remote := &typedProxy{codes: map[string]wire.Code{"QueryRoute": code}}
 		if _, got := remote.start(t, nil).MissedCheckbacks(); got != want {
 			t.Errorf("after the code %d: got listening: %t, want %t", code, got, want)
 		}

@@ -1,4 +1,4 @@
-package rocketmq
+package proxy
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -194,13 +194,13 @@ func (b *brokerReceipts) addHigh(h txn.HighOffset) {
 
 // logOf returns the log whose offset the message's receipt will name. A delayed message
 // waits in a queue of the broker's own, and has no row to resend.
-func (p *Proxied) logOf(m *txn.Message, t proxy.MessageType) offsetLog {
+func (p *Client) logOf(m *txn.Message, t wire.MessageType) offsetLog {
 	switch t {
-	case proxy.TypeFIFO:
+	case wire.TypeFIFO:
 		return offsetLog{m.Queue.Broker, fmt.Sprintf("%s %d", m.Topic, m.Queue.ID), 1}
-	case proxy.TypeTransaction:
+	case wire.TypeTransaction:
 		return offsetLog{m.Queue.Broker, halfLog, 1}
-	case proxy.TypeNormal:
+	case wire.TypeNormal:
 		if route := p.cachedRoute(m.Topic); route != nil {
 			return route.normalLog(m.Topic)
 		}
@@ -211,7 +211,7 @@ func (p *Proxied) logOf(m *txn.Message, t proxy.MessageType) offsetLog {
 
 // normalLog returns all queues of a NORMAL topic, even those of brokers that are away.
 // Other queues make another log, because a new queue begins at offset 0.
-func (r *proxiedRoute) normalLog(topic string) offsetLog {
+func (r *knownRoute) normalLog(topic string) offsetLog {
 	log := offsetLog{broker: txn.AnyQueue.Broker}
 	var shares []string
 	for _, s := range slices.Concat(r.Brokers, r.away) {
@@ -228,7 +228,7 @@ func (r *proxiedRoute) normalLog(topic string) offsetLog {
 
 // addNormalReceipt records a receipt of a NORMAL topic. A low offset counts only if the
 // topic has got no new queues meanwhile.
-func (p *Proxied) addNormalReceipt(ctx context.Context, topic string, r receipt) {
+func (p *Client) addNormalReceipt(ctx context.Context, topic string, r receipt) {
 	if !r.goesBack() {
 		p.receipts.add(r)
 		return
@@ -240,7 +240,7 @@ func (p *Proxied) addNormalReceipt(ctx context.Context, topic string, r receipt)
 }
 
 // Connection implements repair.Proxy.
-func (p *Proxied) Connection(broker string) uint64 {
+func (p *Client) Connection(broker string) uint64 {
 	b := p.receipts.lock(broker)
 	defer p.receipts.mu.Unlock()
 
@@ -248,7 +248,7 @@ func (p *Proxied) Connection(broker string) uint64 {
 }
 
 // TakeReceipts implements repair.Proxy.
-func (p *Proxied) TakeReceipts(broker string) txn.Receipts {
+func (p *Client) TakeReceipts(broker string) txn.Receipts {
 	b := p.receipts.lock(broker)
 	defer p.receipts.mu.Unlock()
 
@@ -259,7 +259,7 @@ func (p *Proxied) TakeReceipts(broker string) txn.Receipts {
 }
 
 // LearnReceipts implements repair.Proxy.
-func (p *Proxied) LearnReceipts(broker, incarnation string, highs []txn.HighOffset) (connection uint64) {
+func (p *Client) LearnReceipts(broker, incarnation string, highs []txn.HighOffset) (connection uint64) {
 	b := p.receipts.lock(broker)
 	defer p.receipts.mu.Unlock()
 
@@ -283,12 +283,12 @@ func (book *receiptBook) needsProbe(broker string) bool {
 	b := book.lock(broker)
 	defer book.mu.Unlock()
 
-	return b.halfAt.Before(b.messageAt.Add(txn.RepairedSpan)) && time.Since(b.halfAt) > proxiedRefreshInterval
+	return b.halfAt.Before(b.messageAt.Add(txn.RepairedSpan)) && time.Since(b.halfAt) > refreshInterval
 }
 
 // ProbeLog implements repair.Proxy. The probe is a half message that is rolled back at
 // once, so it needs a TRANSACTION topic on the broker.
-func (p *Proxied) ProbeLog(ctx context.Context, broker string) error {
+func (p *Client) ProbeLog(ctx context.Context, broker string) error {
 	if !p.receipts.needsProbe(broker) || p.isDown(broker) {
 		return nil
 	}

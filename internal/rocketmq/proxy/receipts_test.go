@@ -1,4 +1,4 @@
-package rocketmq
+package proxy
 
 import (
 	"slices"
@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -28,7 +28,7 @@ func TestSetbacks(t *testing.T) {
 		"a queue is new to the client": {3, []int64{900, 901, 50, 51, 0}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var p Proxied
+			var p Client
 			for _, offset := range tc.offsets {
 				r := p.receipts.expect(offsetLog{"a", "t", tc.queues})
 				r.offset = offset
@@ -44,7 +44,7 @@ func TestSetbacks(t *testing.T) {
 
 // TestReceiptsOutOfOrder: concurrent sends can be answered in any order.
 func TestReceiptsOutOfOrder(t *testing.T) {
-	var p Proxied
+	var p Client
 	log := offsetLog{"a", "t", 1}
 	first, second := p.receipts.expect(log), p.receipts.expect(log)
 	first.offset, second.offset = 8, 9
@@ -59,7 +59,7 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 
 // TestBurstInNormalTopic: concurrent receipts with one offset are for different queues.
 func TestBurstInNormalTopic(t *testing.T) {
-	var p Proxied
+	var p Client
 	log := offsetLog{"a", "t", 3}
 	sent := p.receipts.expect(log)
 	sent.offset = 25
@@ -79,7 +79,7 @@ func TestBurstInNormalTopic(t *testing.T) {
 // TestSetbackEndsWithIncarnation: another replica's offset proves a loss too. Offsets
 // from before the loss prove nothing afterwards.
 func TestSetbackEndsWithIncarnation(t *testing.T) {
-	var p Proxied
+	var p Client
 	log := offsetLog{"a", "t", 1}
 	add := func(r receipt, offset int64) {
 		r.offset = offset
@@ -104,7 +104,7 @@ func TestSetbackEndsWithIncarnation(t *testing.T) {
 // TestProbesEnd: a broker is probed at the start, and for ten minutes after a message.
 func TestProbesEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		remote := &typedProxy{topicType: proxy.TypeTransaction}
+		remote := &typedProxy{topicType: wire.TypeTransaction}
 		p := remote.start(t, nil)
 
 		probes := func() int {

@@ -1,4 +1,4 @@
-package rocketmq
+package proxy
 
 import (
 	"context"
@@ -12,7 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -27,9 +28,9 @@ const (
 	// the time in which the proxy has to answer one. RocketMQ's own clients send
 	// their heartbeats as often.
 	registerInterval = 10 * time.Second
-	// maxProxiedCheckbacks is the number of check-backs that are answered at the
+	// maxCheckbacks is the number of check-backs that are answered at the
 	// same time.
-	maxProxiedCheckbacks = 16
+	maxCheckbacks = 16
 )
 
 // bornHostPrefix marks the half messages of this file. Unlike a property, a
@@ -47,24 +48,24 @@ var bornHost = sync.OnceValue(func() string {
 
 // endSent commits a half message that was just stored, or rolls a probe back. After an
 // error, a message may still become visible, through this request or through a check-back.
-func (p *Proxied) endSent(ctx context.Context, m *txn.Message, transactionID string) error {
-	h := proxy.Half{Topic: m.Topic, UniqKey: m.UniqKey, TransactionID: transactionID}
+func (p *Client) endSent(ctx context.Context, m *txn.Message, transactionID string) error {
+	h := wire.Half{Topic: m.Topic, UniqKey: m.UniqKey, TransactionID: transactionID}
 	if m.IsProbe() {
-		return p.remote.End(ctx, h, proxy.Rollback)
+		return p.remote.End(ctx, h, wire.Rollback)
 	}
 
 	return p.commit(ctx, h)
 }
 
-func (p *Proxied) commit(ctx context.Context, h proxy.Half) error {
-	err := p.remote.End(ctx, h, proxy.Commit)
+func (p *Client) commit(ctx context.Context, h wire.Half) error {
+	err := p.remote.End(ctx, h, wire.Commit)
 	p.recordAnswer(err)
 	if err == nil {
 		return nil
 	}
 
 	reason := txn.ReasonSilent
-	if _, answered := errors.AsType[*proxy.StatusError](err); answered {
+	if _, answered := errors.AsType[*wire.StatusError](err); answered {
 		reason = txn.ReasonFailed
 	}
 
@@ -80,21 +81,21 @@ func (p *Proxied) commit(ctx context.Context, h proxy.Half) error {
 // asked about. It reports any other half message as gone, so that the service
 // sends the stored body. Such a half message dates from when the service
 // reached the brokers directly.
-func (p *Proxied) End(ctx context.Context, h txn.Half, d txn.Decision, _ time.Time) error {
+func (p *Client) End(ctx context.Context, h txn.Half, d txn.Decision, _ time.Time) error {
 	if !h.FromCheck {
-		return halfGoneError(errors.New("a proxy cannot end a half message that it has not stored"))
+		return rocketmq.HalfGoneError(errors.New("a proxy cannot end a half message that it has not stored"))
 	}
 
-	asked := proxy.Half{Topic: h.Topic, UniqKey: h.UniqKey, TransactionID: h.TransactionID, FromCheck: true}
+	asked := wire.Half{Topic: h.Topic, UniqKey: h.UniqKey, TransactionID: h.TransactionID, FromCheck: true}
 	if d != txn.DecisionCommit {
-		return queryError(p.remote.End(ctx, asked, proxy.Rollback), "rolling a half message back")
+		return rocketmq.QueryError(p.remote.End(ctx, asked, wire.Rollback), "rolling a half message back")
 	}
 
 	return p.commit(ctx, asked)
 }
 
 // transactionTopics returns the known topics of the type TRANSACTION, sorted.
-func (p *Proxied) transactionTopics() (topics []string) {
+func (p *Client) transactionTopics() (topics []string) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 
@@ -110,19 +111,19 @@ func (p *Proxied) transactionTopics() (topics []string) {
 
 // listen passes check-backs to the handler until the telemetry stream fails. It
 // returns at once if no topic takes half messages.
-func (p *Proxied) listen(ctx context.Context, handle CheckbackHandler) {
+func (p *Client) listen(ctx context.Context, handle rocketmq.CheckbackHandler) {
 	if len(p.transactionTopics()) == 0 {
 		p.setListenErr(ctx, nil)
 		return
 	}
 
 	var handlers errgroup.Group
-	handlers.SetLimit(maxProxiedCheckbacks)
+	handlers.SetLimit(maxCheckbacks)
 	defer func() { _ = handlers.Wait() }()
 
-	err := p.receiveCheckbacks(ctx, func(cb *proxy.Checkback) {
+	err := p.receiveCheckbacks(ctx, func(cb *wire.Checkback) {
 		handlers.Go(func() error {
-			m, h := fromProxiedCheckback(cb)
+			m, h := fromCheckback(cb)
 			handle(ctx, m, h)
 			return nil
 		})
@@ -135,7 +136,7 @@ func (p *Proxied) listen(ctx context.Context, handle CheckbackHandler) {
 var errSilentStream = errors.New("the proxy does not answer on the telemetry stream")
 
 // receiveCheckbacks runs one telemetry stream, and returns why it has ended.
-func (p *Proxied) receiveCheckbacks(ctx context.Context, pass func(*proxy.Checkback)) error {
+func (p *Client) receiveCheckbacks(ctx context.Context, pass func(*wire.Checkback)) error {
 	var registrar sync.WaitGroup
 	defer registrar.Wait()
 
@@ -174,7 +175,7 @@ func (p *Proxied) receiveCheckbacks(ctx context.Context, pass func(*proxy.Checkb
 }
 
 // recordHeard stores that the telemetry stream works.
-func (p *Proxied) recordHeard() {
+func (p *Client) recordHeard() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -187,10 +188,10 @@ func (p *Proxied) recordHeard() {
 
 // hasHeard reports whether the proxy has answered one of the last two registrations. The
 // caller holds mu.
-func (p *Proxied) hasHeard() bool { return time.Since(p.heardAt) < 2*registerInterval }
+func (p *Client) hasHeard() bool { return time.Since(p.heardAt) < 2*registerInterval }
 
 // MissedCheckbacks implements repair.Proxy.
-func (p *Proxied) MissedCheckbacks() (until time.Time, isListening bool) {
+func (p *Client) MissedCheckbacks() (until time.Time, isListening bool) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 
@@ -199,7 +200,7 @@ func (p *Proxied) MissedCheckbacks() (until time.Time, isListening bool) {
 	var hasHalves, lacksType bool
 	for _, route := range p.routes {
 		hasHalves = hasHalves || route.topicType() == txn.TopicTransaction
-		lacksType = lacksType || route.Accepts(proxy.TypeUnspecified)
+		lacksType = lacksType || route.Accepts(wire.TypeUnspecified)
 	}
 
 	switch {
@@ -214,7 +215,7 @@ func (p *Proxied) MissedCheckbacks() (until time.Time, isListening bool) {
 
 // setListenErr stores why no check-backs arrive, or nil. It logs the first
 // failure of a series.
-func (p *Proxied) setListenErr(ctx context.Context, err error) {
+func (p *Client) setListenErr(ctx context.Context, err error) {
 	p.mu.Lock()
 	isNew := err != nil && p.listenErr == nil
 	p.listenErr = err
@@ -225,15 +226,15 @@ func (p *Proxied) setListenErr(ctx context.Context, err error) {
 	}
 }
 
-// fromProxiedCheckback returns the ids of the message that a check-back is
+// fromCheckback returns the ids of the message that a check-back is
 // about, and its half message.
-func fromProxiedCheckback(cb *proxy.Checkback) (txn.Message, txn.Half) {
+func fromCheckback(cb *wire.Checkback) (txn.Message, txn.Half) {
 	m := txn.Message{
 		UniqKey:     cb.UniqKey,
 		Topic:       cb.Topic,
-		TxID:        cb.Properties[propTxID],
-		Kind:        cb.Properties[propTxKind],
-		Traceparent: cb.Properties[propTraceparent],
+		TxID:        cb.Properties[rocketmq.PropTxID],
+		Kind:        cb.Properties[rocketmq.PropTxKind],
+		Traceparent: cb.Properties[rocketmq.PropTraceparent],
 	}
 	h := txn.Half{
 		UniqKey:       cb.UniqKey,

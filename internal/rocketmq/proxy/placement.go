@@ -1,4 +1,4 @@
-package rocketmq
+package proxy
 
 import (
 	"cmp"
@@ -6,7 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/wire"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -31,7 +32,7 @@ const (
 	routeSettleTime = 20 * time.Millisecond
 	maxQueryGap     = 100 * time.Millisecond
 	// brokerDownPeriod is how long a proxy may still list a broker that is down: its
-	// topicRouteServiceCacheRefreshSeconds (20 by default), proxiedRefreshInterval,
+	// topicRouteServiceCacheRefreshSeconds (20 by default), refreshInterval,
 	// and a margin.
 	brokerDownPeriod = 25 * time.Second
 )
@@ -39,13 +40,13 @@ const (
 // SetAcceptedQueues tells the client where to find a topic's accepted queues.
 // The client expects their brokers to come back, even if it has never seen
 // them.
-func (p *Proxied) SetAcceptedQueues(accepted func(topic string) []txn.Queue) {
+func (p *Client) SetAcceptedQueues(accepted func(topic string) []txn.Queue) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.accepted = accepted
 }
 
-func (p *Proxied) acceptedQueues(topic string) []txn.Queue {
+func (p *Client) acceptedQueues(topic string) []txn.Queue {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return p.accepted(topic)
@@ -56,14 +57,14 @@ type sendOne func(m *txn.Message, group string) (receipt, error)
 
 // sendAll sends messages of one topic one by one, because a proxy would choose
 // the queue of a batch itself.
-func (p *Proxied) sendAll(ctx context.Context, list []txn.Message, send sendOne) error {
+func (p *Client) sendAll(ctx context.Context, list []txn.Message, send sendOne) error {
 	if len(list) > 0 && list[0].Queue == txn.AnyQueue {
 		return p.sendToAnyQueue(ctx, list, send)
 	}
 
 	groups := make([]string, 0, len(list)) // of the messages that may be stored
 	var receipts []receipt
-	var last *proxiedRoute
+	var last *knownRoute
 	var failure error
 
 	for i := range list {
@@ -112,7 +113,7 @@ func (p *Proxied) sendAll(ctx context.Context, list []txn.Message, send sendOne)
 
 // sendToAnyQueue sends messages of a NORMAL topic. They have no group, and need
 // no route.
-func (p *Proxied) sendToAnyQueue(ctx context.Context, list []txn.Message, send sendOne) error {
+func (p *Client) sendToAnyQueue(ctx context.Context, list []txn.Message, send sendOne) error {
 	for i := range list {
 		r, err := send(&list[i], "")
 		if err != nil {
@@ -126,7 +127,7 @@ func (p *Proxied) sendToAnyQueue(ctx context.Context, list []txn.Message, send s
 
 // confirmQueues reads the route again after messages were sent by the route
 // before. It returns an error if one of them may be in another queue.
-func (p *Proxied) confirmQueues(ctx context.Context, before *proxiedRoute, list []txn.Message, groups []string) error {
+func (p *Client) confirmQueues(ctx context.Context, before *knownRoute, list []txn.Message, groups []string) error {
 	topic := list[0].Topic
 	route, queryErr := p.routeSince(ctx, topic, time.Now())
 	if queryErr != nil { // other queries may have seen a change meanwhile
@@ -153,7 +154,7 @@ func (p *Proxied) confirmQueues(ctx context.Context, before *proxiedRoute, list 
 
 // hasSeveralBrokers reports whether the topic has more than one broker. It counts
 // those that are away, even if they left before this process started.
-func (p *Proxied) hasSeveralBrokers(route *proxiedRoute, topic string) bool {
+func (p *Client) hasSeveralBrokers(route *knownRoute, topic string) bool {
 	if len(route.Brokers)+len(route.away) > 1 {
 		return true
 	}
@@ -162,7 +163,7 @@ func (p *Proxied) hasSeveralBrokers(route *proxiedRoute, topic string) bool {
 }
 
 // currentRoute returns the route by which the proxy is about to pick queues.
-func (p *Proxied) currentRoute(ctx context.Context, topic string) (*proxiedRoute, error) {
+func (p *Client) currentRoute(ctx context.Context, topic string) (*knownRoute, error) {
 	route, err := p.routeSince(ctx, topic, time.Now().Add(-maxRouteAge))
 	if err != nil || !p.hasSeveralBrokers(route, topic) || route.at.Sub(route.watchedSince) >= routeSettleTime {
 		return route, err
@@ -174,7 +175,7 @@ func (p *Proxied) currentRoute(ctx context.Context, topic string) (*proxiedRoute
 
 // routeSince returns a route from a query that began at the given time or
 // later. Concurrent callers share queries.
-func (p *Proxied) routeSince(ctx context.Context, topic string, since time.Time) (*proxiedRoute, error) {
+func (p *Client) routeSince(ctx context.Context, topic string, since time.Time) (*knownRoute, error) {
 	for {
 		if route := p.cachedRoute(topic); route != nil && !route.at.Before(since) {
 			return route, nil
@@ -188,7 +189,7 @@ func (p *Proxied) routeSince(ctx context.Context, topic string, since time.Time)
 // checkQueues returns an error if the route leads one of the groups to another
 // queue than that of its message, and logs each such message. The proxy may have
 // had this route already when the message arrived.
-func (p *Proxied) checkQueues(ctx context.Context, route *proxiedRoute, list []txn.Message, groups []string) error {
+func (p *Client) checkQueues(ctx context.Context, route *knownRoute, list []txn.Message, groups []string) error {
 	var err error
 	for i, group := range groups {
 		m := &list[i]
@@ -211,23 +212,23 @@ func (p *Proxied) checkQueues(ctx context.Context, route *proxiedRoute, list []t
 
 // groupFor returns the message group that leads to the message's queue, or an
 // error if the message has to wait.
-func (p *Proxied) groupFor(route *proxiedRoute, m *txn.Message) (string, error) {
+func (p *Client) groupFor(route *knownRoute, m *txn.Message) (string, error) {
 	if err := route.checkMode(m.Topic); err != nil {
 		return "", err
 	}
 
 	place, writable := route.Place(m.Queue.Broker, m.Queue.ID)
 	if !writable {
-		return "", noQueueError(nil, "queue %s of the topic cannot be written now", m.Queue)
+		return "", rocketmq.NoQueueError(nil, "queue %s of the topic cannot be written now", m.Queue)
 	}
 
-	places := []proxy.Place{place}
+	places := []wire.Place{place}
 	foreseen, possible := p.routeChanges(route, m.Topic)
 	for i, change := range slices.Concat(foreseen, possible) {
 		nextPlace, stays := route.With(change).Place(m.Queue.Broker, m.Queue.ID)
 		extended := append(places, nextPlace) //nolint:gocritic // places grows only if all of them fit
 		switch {
-		case stays && proxy.Fit(extended...):
+		case stays && wire.Fit(extended...):
 			places = extended
 		case i < len(foreseen):
 			return "", &txn.SendError{
@@ -239,15 +240,15 @@ func (p *Proxied) groupFor(route *proxiedRoute, m *txn.Message) (string, error) 
 		}
 	}
 
-	return proxy.GroupFor(m.ShardKey, places...), nil
+	return wire.GroupFor(m.ShardKey, places...), nil
 }
 
 // routeChanges returns the shares that brokers may have in the proxy's next route.
 // Two changes are foreseen: a broker that is down leaves, and a broker with
 // accepted queues comes back. Any other broker may possibly leave or come back.
-func (p *Proxied) routeChanges(route *proxiedRoute, topic string) (foreseen, possible []proxy.Share) {
+func (p *Client) routeChanges(route *knownRoute, topic string) (foreseen, possible []wire.Share) {
 	for _, s := range route.Brokers {
-		gone := proxy.Share{Broker: s.Broker}
+		gone := wire.Share{Broker: s.Broker}
 		if !p.isDown(s.Broker) {
 			possible = append(possible, gone)
 		} else {
@@ -262,8 +263,8 @@ func (p *Proxied) routeChanges(route *proxiedRoute, topic string) (foreseen, pos
 			continue
 		}
 
-		back := proxy.Share{Broker: q.Broker, Writable: q.ID + 1}
-		if at := slices.IndexFunc(route.away, func(s proxy.Share) bool { return s.Broker == q.Broker }); at >= 0 {
+		back := wire.Share{Broker: q.Broker, Writable: q.ID + 1}
+		if at := slices.IndexFunc(route.away, func(s wire.Share) bool { return s.Broker == q.Broker }); at >= 0 {
 			back = route.away[at] // it may have had more queues than were accepted
 		}
 		foreseen = append(foreseen, back)
@@ -275,7 +276,7 @@ func (p *Proxied) routeChanges(route *proxiedRoute, topic string) (foreseen, pos
 // markDown stops the messages of a broker to which the proxy cannot connect. A
 // retry could arrive just after the proxy has dropped the broker, and would
 // then be stored on another one.
-func (p *Proxied) markDown(ctx context.Context, m *txn.Message) {
+func (p *Client) markDown(ctx context.Context, m *txn.Message) {
 	if route := p.cachedRoute(m.Topic); route == nil || !p.hasSeveralBrokers(route, m.Topic) {
 		return
 	}
@@ -290,7 +291,7 @@ func (p *Proxied) markDown(ctx context.Context, m *txn.Message) {
 
 // isDown is true for brokerDownPeriod after the proxy has failed to connect to
 // the broker.
-func (p *Proxied) isDown(broker string) bool {
+func (p *Client) isDown(broker string) bool {
 	_, isSuspended := p.health.Outage(broker)
 	return isSuspended
 }
