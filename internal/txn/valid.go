@@ -377,8 +377,16 @@ func (c *checker) keys(keys []string) {
 	}
 }
 
+// SortedNames returns the names of a message's properties in order.
+func SortedNames(properties map[string]string) []string {
+	if len(properties) == 0 { // sorting allocates even for an empty map
+		return nil
+	}
+	return slices.Sorted(maps.Keys(properties))
+}
+
 func (c *checker) properties(properties map[string]string) {
-	for _, name := range slices.Sorted(maps.Keys(properties)) {
+	for _, name := range SortedNames(properties) {
 		pointer := string(jsontext.Pointer("/properties").AppendToken(name))
 		value := properties[name]
 		switch {

@@ -16,49 +16,38 @@ import (
 // Package jsontext cannot replace it, because stored fingerprints depend on two
 // differences: this form has no commas between members, and sorts the quoted
 // names as UTF-8, where jsontext sorts the plain names as UTF-16.
+//
+// Like the Append functions of package strconv, its methods take the output so
+// far, and return the extended output.
 type canonical struct {
-	src        []byte
-	pos        int
-	out        []byte
-	members    []member
-	sortBuffer []byte
-	invalid    bool // src is not JSON
+	src     []byte
+	pos     int
+	invalid bool // src is not JSON
 }
 
-// member is a member of an object, as positions in out.
+// member is a member of an object, as positions in the output.
 type member struct{ start, nameEnd, end int }
 
-// raw appends JSON unchanged. It encodes nil differently from an empty value.
-func (*canonical) raw(b, raw []byte) []byte {
+// appendValue appends JSON in its canonical form. It encodes nil differently from
+// an empty value. Only callers in Go can pass something that is not JSON;
+// appendValue appends it unchanged.
+func appendValue(b, raw []byte) []byte {
 	if raw == nil {
 		return binary.BigEndian.AppendUint64(b, ^uint64(0))
 	}
-	return appendField(b, raw)
-}
-
-// appendValue appends JSON in its canonical form. Only callers in Go can pass
-// something that is not JSON; appendValue appends it unchanged.
-func (c *canonical) appendValue(b, raw []byte) []byte {
-	if raw == nil {
-		return c.raw(b, raw)
-	}
 
 	start := len(b)
-	c.src = raw
-	c.pos = 0
-	c.invalid = false
-	c.members = c.members[:0]
-	c.out = b
-	c.out = append(c.out, 0, 0, 0, 0, 0, 0, 0, 0) // placeholder for the length
+	b = binary.BigEndian.AppendUint64(b, 0) // placeholder for the length
 
-	c.copyValue()
+	c := canonical{src: raw}
+	b = c.appendValue(b)
 	c.skipSpace()
 	if c.invalid || c.pos != len(c.src) {
-		return c.raw(c.out[:start], raw)
+		return appendField(b[:start], raw)
 	}
 
-	binary.BigEndian.PutUint64(c.out[start:], uint64(len(c.out)-start-8))
-	return c.out
+	binary.BigEndian.PutUint64(b[start:], uint64(len(b)-start-8))
+	return b
 }
 
 // skipSpace skips white space and returns the next byte, or 0 at the end.
@@ -74,149 +63,138 @@ func (c *canonical) skipSpace() byte {
 	return 0
 }
 
-func (c *canonical) copyValue() {
+// fail marks the input as invalid JSON, and skips its rest.
+func (c *canonical) fail() {
+	c.invalid = true
+	c.pos = len(c.src)
+}
+
+func (c *canonical) appendValue(out []byte) []byte {
 	switch c.skipSpace() {
 	case '{':
-		c.copyObject()
+		return c.appendObject(out)
 	case '[':
-		c.copyArray()
+		return c.appendArray(out)
 	case '"':
-		c.copyString()
+		return c.appendString(out)
 	default:
-		c.copyLiteral()
+		return c.appendLiteral(out)
 	}
 }
 
-// expect copies the next byte if it is b. Otherwise it marks the input as
-// invalid JSON.
-func (c *canonical) expect(b byte) {
+// expect copies the next byte if it is b, and fails otherwise.
+func (c *canonical) expect(out []byte, b byte) []byte {
 	if c.skipSpace() != b {
-		c.invalid = true
-		c.pos = len(c.src)
-		return
+		c.fail()
+		return out
 	}
 
-	c.out = append(c.out, b)
 	c.pos++
+	return append(out, b)
 }
 
-func (c *canonical) copyArray() {
-	c.expect('[')
+func (c *canonical) appendArray(out []byte) []byte {
+	out = c.expect(out, '[')
 	for c.skipSpace() != ']' && !c.invalid {
-		c.copyValue()
+		out = c.appendValue(out)
 		if c.skipSpace() != ']' {
-			c.expect(',')
+			out = c.expect(out, ',')
 		}
 	}
-	c.expect(']')
+
+	return c.expect(out, ']')
 }
 
-func (c *canonical) copyObject() {
-	c.expect('{')
+func (c *canonical) appendObject(out []byte) []byte {
+	out = c.expect(out, '{')
 
-	first := len(c.members)
-	sorted := true
+	members := make([]member, 0, 8)
 	for c.skipSpace() != '}' && !c.invalid {
-		m := member{start: len(c.out)}
 		if c.skipSpace() != '"' {
-			c.invalid = true
-			c.pos = len(c.src)
+			c.fail()
 			break
 		}
 
-		c.copyString()
-		m.nameEnd = len(c.out)
-		c.expect(':')
-		c.copyValue()
-		m.end = len(c.out)
-
-		if before := len(c.members) - 1; before >= first && c.compare(c.members[before], m) > 0 {
-			sorted = false
-		}
-		c.members = append(c.members, m)
+		m := member{start: len(out)}
+		out = c.appendString(out)
+		m.nameEnd = len(out)
+		out = c.expect(out, ':')
+		out = c.appendValue(out)
+		m.end = len(out)
+		members = append(members, m)
 
 		if c.skipSpace() == ',' {
 			c.pos++
 		} else if c.skipSpace() != '}' {
-			c.invalid = true
-			c.pos = len(c.src)
+			c.fail()
 		}
 	}
 
-	if !sorted && !c.invalid {
-		c.sortMembers(c.members[first:])
+	if !c.invalid {
+		out = sortMembers(out, members)
+	}
+	return c.expect(out, '}')
+}
+
+// sortMembers sorts the members of the object at the end of out by their names.
+func sortMembers(out []byte, members []member) []byte {
+	byName := func(a, b member) int { return bytes.Compare(out[a.start:a.nameEnd], out[b.start:b.nameEnd]) }
+	if slices.IsSortedFunc(members, byName) {
+		return out
 	}
 
-	c.members = c.members[:first]
-	c.expect('}')
-}
+	start, end := members[0].start, len(out)
+	slices.SortFunc(members, byName)
 
-func (c *canonical) compare(a, b member) int {
-	return bytes.Compare(c.out[a.start:a.nameEnd], c.out[b.start:b.nameEnd])
-}
-
-// sortMembers sorts members of one object by name.
-func (c *canonical) sortMembers(members []member) {
-	start := members[0].start
-	slices.SortFunc(members, c.compare)
-
-	c.sortBuffer = c.sortBuffer[:0]
+	// The sorted copy is built behind the output, and then moved into place.
+	both := slices.Grow(out, end-start)
 	for _, m := range members {
-		c.sortBuffer = append(c.sortBuffer, c.out[m.start:m.end]...)
+		both = append(both, out[m.start:m.end]...)
 	}
-	copy(c.out[start:], c.sortBuffer)
+	copy(both[start:], both[end:])
+
+	return both[:end]
 }
 
-func (c *canonical) copyString() {
+// appendString appends a string with only the escapes that it needs.
+func (c *canonical) appendString(out []byte) []byte {
 	start := c.pos
+	hasEscapes := false
 	for c.pos++; c.pos < len(c.src) && c.src[c.pos] != '"'; c.pos++ {
 		if c.src[c.pos] == '\\' {
-			c.copyEscapedString(start)
-			return
-		}
-	}
-
-	if c.pos >= len(c.src) {
-		c.invalid = true
-		return
-	}
-
-	c.pos++
-	c.out = append(c.out, c.src[start:c.pos]...)
-}
-
-// copyEscapedString writes the string that begins at start, with only the
-// escapes that it needs.
-func (c *canonical) copyEscapedString(start int) {
-	for ; c.pos < len(c.src) && c.src[c.pos] != '"'; c.pos++ {
-		if c.src[c.pos] == '\\' {
+			hasEscapes = true
 			c.pos++
 		}
 	}
-
 	if c.pos >= len(c.src) {
-		c.invalid = true
-		c.pos = len(c.src)
-		return
+		c.fail()
+		return out
+	}
+	c.pos++
+
+	quoted := c.src[start:c.pos]
+	if !hasEscapes {
+		return append(out, quoted...)
 	}
 
-	c.pos++
-	text, err := jsontext.AppendUnquote(nil, c.src[start:c.pos])
+	text, err := jsontext.AppendUnquote(nil, quoted)
 	if err == nil {
-		c.out, err = jsontext.AppendQuote(c.out, text)
+		quoted, err = jsontext.AppendQuote(make([]byte, 0, len(quoted)), text) // with out, that would move to the heap
 	}
 	c.invalid = c.invalid || err != nil
+
+	return append(out, quoted...)
 }
 
-// copyLiteral copies a number, true, false or null.
-func (c *canonical) copyLiteral() {
+// appendLiteral appends a number, true, false or null.
+func (c *canonical) appendLiteral(out []byte) []byte {
 	start := c.pos
 	for c.pos < len(c.src) && !isDelimiter(c.src[c.pos]) {
 		c.pos++
 	}
 
 	c.invalid = c.invalid || c.pos == start
-	c.out = append(c.out, c.src[start:c.pos]...)
+	return append(out, c.src[start:c.pos]...)
 }
 
 // isDelimiter reports whether the byte ends the number or literal before it.

@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"maps"
 	"slices"
 	"strconv"
 
@@ -55,24 +54,28 @@ func For(r *txn.Request, kind *txn.Kind, t *txn.Transaction) txn.Fingerprint {
 	return own
 }
 
+// usualSize is room for the fields of a small request, in bytes.
+const usualSize = 1 << 10
+
 func hashWithTag(r *txn.Request, tag string) txn.Fingerprint {
 	defer budget.WaitToParse(r.Payload, r.SelectorArg, r.LocalArg).Free()
 
-	b := make([]byte, 0, len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+512)
-	b = appendFields(r, b, new(canonical), tag, txn.PresentJSON(r.SelectorArg), txn.PresentJSON(r.LocalArg))
+	b := make([]byte, 0, usualSize) // a constant size stays on the stack
+	b = slices.Grow(b, len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+usualSize/2)
+	b = appendFields(r, b, tag, txn.PresentJSON(r.SelectorArg), txn.PresentJSON(r.LocalArg))
 
 	value := sha256.Sum256(b)
-	return value[:fingerprintLength]
+	return bytes.Clone(value[:fingerprintLength])
 }
 
 // appendFields appends everything that identifies a request. It must not
 // change, because stored rows contain its hash.
-func appendFields(r *txn.Request, b []byte, c *canonical, tag string, selectorArg, localArg []byte) []byte {
+func appendFields(r *txn.Request, b []byte, tag string, selectorArg, localArg []byte) []byte {
 	b = appendField(b, r.Kind)
 	b = appendField(b, r.ShardKey)
-	b = c.appendValue(b, r.Payload)
-	b = c.appendValue(b, selectorArg)
-	b = c.appendValue(b, localArg)
+	b = appendValue(b, r.Payload)
+	b = appendValue(b, selectorArg)
+	b = appendValue(b, localArg)
 	b = appendField(b, tag)
 
 	b = appendField(b, strconv.Itoa(len(r.Keys)))
@@ -80,7 +83,7 @@ func appendFields(r *txn.Request, b []byte, c *canonical, tag string, selectorAr
 		b = appendField(b, key)
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(r.Properties)) {
+	for _, name := range txn.SortedNames(r.Properties) {
 		b = appendField(b, name)
 		b = appendField(b, r.Properties[name])
 	}
@@ -109,5 +112,5 @@ func appendField[T string | []byte](b []byte, field T) []byte {
 // SameValue reports whether two JSON texts have the same canonical form.
 func SameValue(a, b []byte) bool {
 	defer budget.WaitToParse(a, b).Free()
-	return bytes.Equal(new(canonical).appendValue(nil, a), new(canonical).appendValue(nil, b))
+	return bytes.Equal(appendValue(nil, a), appendValue(nil, b))
 }

@@ -204,8 +204,7 @@ func FuzzCanonical(f *testing.F) {
 }
 
 func canonicalForm(raw []byte) string {
-	c := &canonical{}
-	return string(c.appendValue(nil, raw))
+	return string(appendValue(nil, raw))
 }
 
 func decode(t interface{ Fatal(args ...any) }, raw []byte) (v any) {
