@@ -34,7 +34,7 @@ func (s *Service) follow(ctx context.Context, f *flight, r *submission, deadline
 		return nil, txn.Errorf(txn.CodeInternal, "the request with the same id ended without an answer")
 	}
 
-	isSame := fingerprint.Equal(f.fingerprint, r.fingerprint)
+	isSame := fingerprint.Equal(f.fingerprint, r.Fingerprint)
 	if f.metOtherKind || !isSame && f.service != s {
 		return nil, errOtherConfiguration
 	}
@@ -43,7 +43,7 @@ func (s *Service) follow(ctx context.Context, f *flight, r *submission, deadline
 		if f.transaction == nil && !isFinalRejection(f.err) {
 			return nil, txn.IDBusy(nil, "a different request with the same id was running and has failed; try again")
 		}
-		return nil, mismatchError(r.ID)
+		return nil, mismatchError(r.Request.ID)
 	}
 
 	if f.err != nil {

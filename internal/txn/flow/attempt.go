@@ -1,6 +1,7 @@
 package flow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -31,30 +32,17 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 	}
 	kind := known.kind
 
-	original := r // a copy without defaults: the fingerprint must not change with the configuration
-	if r.Tag == "" {
-		r.Tag = kind.Tag
-	}
-	if err := r.Validate(kind); err != nil {
-		return s.ReplayOr(ctx, original, err)
-	}
-
-	r.SelectorArg = txn.PresentJSON(r.SelectorArg)
-	r.LocalArg = txn.PresentJSON(r.LocalArg)
-	if r.ID != "" {
-		r.ID = txn.FullID(r.Tenant, r.ID)
-	}
-	r.AddTracestate()
-
 	request := &submission{
-		kind:        kind,
-		Request:     r,
-		original:    &original,
-		fingerprint: fingerprint.Of(&original, kind),
-		metrics:     known.metrics,
-		sizes:       known.sizes,
-		arrivedAt:   time.Now(),
+		Attempt:  txn.Attempt{Kind: kind, Request: r, Via: txn.ViaHalf},
+		original: &r,
+		metrics:  known.metrics,
+		sizes:    known.sizes,
 	}
+	if err := complete(&request.Request, kind); err != nil {
+		return s.ReplayOr(ctx, r, err)
+	}
+	request.Fingerprint = fingerprint.Of(&r, kind) // without defaults, which change with the configuration
+	request.arrivedAt = time.Now()
 
 	pass, err := s.gate.Enter(ctx, known.gateGroup)
 	if err != nil {
@@ -78,6 +66,24 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 	}
 
 	return t, err
+}
+
+// complete gives a request the defaults of its kind, validates it, and puts its
+// fields into the form in which they are stored.
+func complete(r *txn.Request, kind *txn.Kind) error {
+	r.Tag = cmp.Or(r.Tag, kind.Tag)
+	if err := r.Validate(kind); err != nil {
+		return err
+	}
+
+	r.SelectorArg = txn.PresentJSON(r.SelectorArg)
+	r.LocalArg = txn.PresentJSON(r.LocalArg)
+	if r.ID != "" {
+		r.ID = txn.FullID(r.Tenant, r.ID)
+	}
+	r.AddTracestate()
+
+	return nil
 }
 
 // leaveGate ends the pass of a request with the answer t. An attempt that outlasts
@@ -104,13 +110,11 @@ func didAllStages(t *txn.Transaction) bool {
 }
 
 // submission is a valid request on its way through the stages, with the
-// deadline of each stage.
+// deadline of each stage. It makes at most one attempt.
 type submission struct {
-	txn.Request
-	kind        *txn.Kind
-	original    *txn.Request // as the client sent it, without defaults
-	fingerprint txn.Fingerprint
-	deadlines   stageDeadlines
+	txn.Attempt
+	original  *txn.Request // as the client sent it, without defaults
+	deadlines stageDeadlines
 	// A half message was sent, or the local transaction began: a client that
 	// hangs up no longer stops the request.
 	sent         atomic.Bool
@@ -119,6 +123,7 @@ type submission struct {
 	pass         *gate.Pass
 	sizes        *provenSize
 
+	flight     flight          // used if the request leads
 	check      *idCheck        // nil: the id is known to be new
 	unfinished <-chan struct{} // closed when an attempt that outlasts the answer ends; nil: there is none
 
@@ -130,16 +135,17 @@ type submission struct {
 // meanwhile follow the first one and share its answer. If the first client
 // hangs up before anything was sent, one of the followers takes over.
 func (s *Service) submitOnce(ctx context.Context, r *submission) (*txn.Transaction, error) {
-	if r.ID == "" {
+	if r.Request.ID == "" {
 		id, err := uuid.NewV7()
 		if err != nil {
 			return nil, &txn.Error{Code: txn.CodeInternal, Detail: "no id could be generated", Cause: err}
 		}
-		r.ID = txn.FullID(r.Tenant, id.String())
+		r.Request.ID = txn.FullID(r.Request.Tenant, id.String())
 		return s.attempt(ctx, r)
 	}
 
-	flight, leads := s.flights.join(r.ID, r.deadlines.end)
+	r.flight = flight{deadline: r.deadlines.end, service: s, fingerprint: r.Fingerprint}
+	flight, leads := s.flights.join(r.Request.ID, &r.flight)
 	deadline := flight.deadline.Add(txn.FollowSlack) // also bounds the wait for later leaders
 
 	for !leads {
@@ -148,7 +154,7 @@ func (s *Service) submitOnce(ctx context.Context, r *submission) (*txn.Transacti
 		if !mustLead || time.Now().After(r.deadlines.replay) {
 			return t, err
 		}
-		flight, leads = s.flights.join(r.ID, r.deadlines.end)
+		flight, leads = s.flights.join(r.Request.ID, &r.flight)
 	}
 
 	return s.lead(ctx, flight, r)
@@ -159,14 +165,11 @@ func (s *Service) lead(ctx context.Context, flight *flight, r *submission) (t *t
 	defer func() {
 		flight.leaderLeft = err != nil && !r.sent.Load() && ctx.Err() != nil
 		flight.metOtherKind = r.metOtherKind.Load()
-		s.flights.finish(r.ID, flight, t, err)
+		s.flights.finish(r.Request.ID, flight, t, err)
 	}()
 
-	flight.service = s
-	flight.fingerprint = r.fingerprint
-
 	t, err = s.replayOrAttempt(ctx, r)
-	s.kinds[r.Kind].caution.observe(t, err)
+	s.kinds[r.Kind.Name].caution.observe(t, err)
 
 	return t, err
 }
@@ -177,9 +180,9 @@ func (s *Service) lead(ctx context.Context, flight *flight, r *submission) (t *t
 func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction, error) {
 	// Key lock: one request of an ordered shard key works at a time. An external
 	// kind that does not hold its key takes the lock when it is decided.
-	if r.kind.Ordered && (!r.kind.IsExternal() || r.kind.External.HoldsKey) {
-		key := orderedKey{r.kind.Topic, r.ShardKey}
-		if err := s.keyLocks.take(ctx, key, min(r.kind.Timeout, time.Until(r.deadlines.keyLock)), r.pass); err != nil {
+	if r.Kind.Ordered && (!r.Kind.IsExternal() || r.Kind.External.HoldsKey) {
+		key := orderedKey{r.Kind.Topic, r.Request.ShardKey}
+		if err := s.keyLocks.take(ctx, key, min(r.Kind.Timeout, time.Until(r.deadlines.keyLock)), r.pass); err != nil {
 			return nil, err
 		}
 		r.unlockKey = sync.OnceFunc(func() { s.keyLocks.release(key) })
@@ -188,14 +191,9 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction,
 
 	// Route: the queue is chosen before anything is sent.
 	start := time.Now()
-	a := &txn.Attempt{
-		Kind:        r.kind,
-		Request:     r.Request,
-		Fingerprint: r.fingerprint,
-		Via:         txn.ViaHalf,
-		CreatedAt:   s.store.Begin(),
-		RunBy:       r.deadlines.run,
-	}
+	a := &r.Attempt
+	a.CreatedAt = s.store.Begin()
+	a.RunBy = r.deadlines.run
 
 	ran := false
 	defer func() {

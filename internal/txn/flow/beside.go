@@ -18,16 +18,24 @@ import (
 // lookup finds an earlier request, the answer does not wait for the attempt,
 // which cannot commit and ends in the background.
 func (s *Service) attemptBesideLookup(ctx context.Context, r *submission) (*txn.Transaction, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	if r.Kind.Ordered { // after the answer, the attempt must leave the queue for its key
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+	}
 
-	check := &idCheck{done: make(chan struct{})}
+	attempt := &runningAttempt{
+		check: idCheck{done: make(chan struct{})},
+		done:  make(chan struct{}),
+		err:   errGoroutineEnded,
+	}
+	check := &attempt.check
 	r.check = check
-	if r.kind.Local == txn.LocalHandler {
+	if r.Kind.Local == txn.LocalHandler {
 		s.startLookup(ctx, r)
 	}
 
-	attempt := s.startAttempt(ctx, r)
+	s.startAttempt(ctx, r, attempt)
 	if s.awaitEither(ctx, r, attempt) {
 		r.unfinished = attempt.done
 		return s.replay(ctx, r, check.earlier, nil)
@@ -100,14 +108,14 @@ func isFailure(err error) bool {
 
 // runningAttempt is an attempt in a goroutine of its own.
 type runningAttempt struct {
+	check idCheck
+
 	done        chan struct{} // closed when the fields below are set
 	transaction *txn.Transaction
 	err         error
 }
 
-func (s *Service) startAttempt(ctx context.Context, r *submission) *runningAttempt {
-	attempt := &runningAttempt{done: make(chan struct{}), err: errGoroutineEnded}
-
+func (s *Service) startAttempt(ctx context.Context, r *submission, attempt *runningAttempt) {
 	s.background.Go(func() {
 		defer close(attempt.done)
 		defer recoverInto(&attempt.err)
@@ -115,8 +123,6 @@ func (s *Service) startAttempt(ctx context.Context, r *submission) *runningAttem
 		growStack()
 		attempt.transaction, attempt.err = s.attempt(ctx, r)
 	})
-
-	return attempt
 }
 
 // growStack gives a new goroutine the stack that an attempt needs. The runtime
@@ -198,7 +204,7 @@ func (c *idCheck) beforeRun(a *txn.Attempt) error {
 		}
 	}
 
-	c.rowTime.Store(new(a.CreatedAt))
+	c.rowTime.Store(&a.CreatedAt)
 	return nil
 }
 

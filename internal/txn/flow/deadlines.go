@@ -2,6 +2,7 @@ package flow
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -31,9 +32,47 @@ func deadlinesFrom(b txn.Budget, start time.Time) stageDeadlines {
 func withTimeoutBefore(
 	ctx context.Context, limit time.Duration, deadline time.Time,
 ) (context.Context, context.CancelFunc) {
-	end := time.Now().Add(limit)
-	if deadline.Before(end) {
-		end = deadline
+	return context.WithDeadline(ctx, endBefore(limit, deadline))
+}
+
+// endBefore returns the end of a limit that starts now, or the deadline if that is earlier.
+func endBefore(limit time.Duration, deadline time.Time) time.Time {
+	if end := time.Now().Add(limit); end.Before(deadline) {
+		return end
 	}
-	return context.WithDeadline(ctx, end)
+	return deadline
+}
+
+// lazyDeadline is like the context of context.WithDeadline, but starts its timer
+// at its first use. It is for a step that nearly always answers from memory.
+type lazyDeadline struct {
+	parent context.Context
+	at     time.Time
+
+	once  sync.Once
+	timed context.Context
+	stop  context.CancelFunc
+}
+
+func (c *lazyDeadline) start() context.Context {
+	c.once.Do(func() { c.timed, c.stop = context.WithDeadline(c.parent, c.at) }) //nolint:gosec // see cancel
+	return c.timed
+}
+
+// Deadline implements context.Context.
+func (c *lazyDeadline) Deadline() (time.Time, bool) { return c.start().Deadline() }
+
+// Done implements context.Context.
+func (c *lazyDeadline) Done() <-chan struct{} { return c.start().Done() }
+
+// Err implements context.Context.
+func (c *lazyDeadline) Err() error { return c.start().Err() }
+
+// Value implements context.Context.
+func (c *lazyDeadline) Value(key any) any { return c.start().Value(key) }
+
+// cancel stops the timer, if it was started. A later use starts none.
+func (c *lazyDeadline) cancel() {
+	c.once.Do(func() { c.timed, c.stop = c.parent, func() {} })
+	c.stop()
 }

@@ -196,7 +196,7 @@ func (s *Service) deliverDecided(ctx context.Context, d txn.Decided, deadline ti
 	}
 
 	outcome := txn.Outcome{Kind: txn.OutcomeCommitted, Transaction: t, Lease: d.Lease}
-	r := &submission{kind: a.Kind, deadlines: stageDeadlines{end: deadline}}
+	r := &submission{Attempt: txn.Attempt{Kind: a.Kind}, deadlines: stageDeadlines{end: deadline}}
 	if s.deliver(ctx, r, a, outcome) == confirmed {
 		t.Delivery = txn.DeliveryDelivered
 		t.DeliveredAt = time.Now().UTC().Truncate(time.Microsecond) // PostgreSQL stores microseconds

@@ -12,7 +12,7 @@ import (
 // it does not wait for messages that are known to be late.
 func (s *Service) awaitHead(ctx context.Context, r *submission, t *txn.Transaction) bool {
 	timeout := s.config.Timing.KeyHeadTimeout
-	if r.kind.Fallback == txn.FallbackOutbox {
+	if r.Kind.Fallback == txn.FallbackOutbox {
 		timeout = min(timeout, s.config.Timing.FallbackAfter-time.Since(r.arrivedAt))
 	}
 	if timeout <= 0 || s.deliveries.Outlook(t.Waiting()) != txn.OutlookPrompt {

@@ -14,9 +14,9 @@ import (
 // followers, wait for its answer. Followers may read the fields below done only
 // after done is closed.
 type flight struct {
-	deadline    time.Time // the leader's deadline
-	done        chan struct{}
-	service     *Service // the leader's
+	deadline    time.Time     // the leader's deadline
+	done        chan struct{} // made for the first follower
+	service     *Service      // the leader's
 	fingerprint txn.Fingerprint
 	transaction *txn.Transaction
 	err         error
@@ -50,38 +50,48 @@ type Flights struct {
 	byID map[string]*flight
 }
 
-// join returns the flight of the id. If there was none, the caller leads the
-// new one and must call finish before the deadline.
-func (f *Flights) join(id string, deadline time.Time) (*flight, bool) {
+// join returns the flight of the id. If there was none, the caller leads with its
+// own flight, and must call finish before that flight's deadline.
+func (f *Flights) join(id string, own *flight) (_ *flight, leads bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if current, ok := f.byID[id]; ok {
+	if current := f.findLocked(id); current != nil {
 		return current, false
 	}
 
 	if f.byID == nil {
 		f.byID = make(map[string]*flight)
 	}
-	f.byID[id] = &flight{deadline: deadline, done: make(chan struct{})}
-	return f.byID[id], true
+	f.byID[id] = own
+	return own, true
 }
 
-// find returns the flight of the id, or nil.
+// find returns the flight of the id, or nil. The caller may await the flight.
 func (f *Flights) find(id string) *flight {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	return f.byID[id]
+	return f.findLocked(id)
+}
+
+func (f *Flights) findLocked(id string) *flight {
+	current := f.byID[id]
+	if current != nil && current.done == nil {
+		current.done = make(chan struct{})
+	}
+	return current
 }
 
 // finish ends the flight and gives the leader's answer to the followers.
 func (f *Flights) finish(id string, finished *flight, t *txn.Transaction, err error) {
 	f.mu.Lock()
-	delete(f.byID, id)
-	f.mu.Unlock()
+	defer f.mu.Unlock()
 
+	delete(f.byID, id)
 	finished.transaction = t
 	finished.err = err
-	close(finished.done)
+	if finished.done != nil {
+		close(finished.done)
+	}
 }

@@ -31,7 +31,7 @@ func (s *Service) prepareMessage(ctx context.Context, r *submission, a *txn.Atte
 	}
 
 	isLate := outlook == txn.OutlookLate || hasFallback && s.isLate(r, a.Route.Queue.Broker)
-	if isLate && r.sizes.covers(len(r.Payload)) {
+	if isLate && r.sizes.covers(len(r.Request.Payload)) {
 		s.chooseOutbox(a)
 		return nil
 	}
@@ -42,7 +42,7 @@ func (s *Service) prepareMessage(ctx context.Context, r *submission, a *txn.Atte
 
 	switch {
 	case err == nil:
-		r.sizes.add(len(r.Payload))
+		r.sizes.add(len(r.Request.Payload))
 	case hasFallback && txn.CodeOf(err) == txn.CodeBrokerUnavailable:
 		s.fallBack(ctx, a, err)
 	default:

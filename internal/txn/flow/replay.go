@@ -36,8 +36,8 @@ func (s *Service) replayOrAttempt(ctx context.Context, r *submission) (*txn.Tran
 
 // shouldLookUpFirst reports whether the id is looked up before the attempt begins.
 func (s *Service) shouldLookUpFirst(r *submission) bool {
-	isUndecided := s.deliveries.Find(r.ID) != nil
-	return txn.RunsUserCode(r.kind.Selector) || isUndecided || s.kinds[r.Kind].caution.take()
+	isUndecided := s.deliveries.Find(r.Request.ID) != nil
+	return txn.RunsUserCode(r.Kind.Selector) || isUndecided || s.kinds[r.Kind.Name].caution.take()
 }
 
 // replay turns the result of findEarlier into the request's answer.
@@ -48,24 +48,24 @@ func (s *Service) replay(
 		return nil, err
 	}
 
-	r.metOtherKind.Store(earlier.Kind != r.Kind)
+	r.metOtherKind.Store(earlier.Kind != r.Kind.Name)
 	meant := *r.original
 	meant.Kind, err = s.meantKind(ctx, &meant, earlier)
 	if err != nil {
 		return nil, err
 	}
 
-	return replayAnswer(earlier, fingerprint.For(&meant, r.kind, earlier))
+	return replayAnswer(earlier, fingerprint.For(&meant, r.Kind, earlier))
 }
 
 // findEarlier returns the transaction of an earlier request with the same id, or
 // nil when there is none. If the outcome of an earlier request is still unknown,
 // findEarlier waits a moment for it.
 func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transaction, error) {
-	ctx, cancel := withTimeoutBefore(ctx, s.kinds[r.Kind].budget.Replay, r.deadlines.end)
+	ctx, cancel := withTimeoutBefore(ctx, s.kinds[r.Kind.Name].budget.Replay, r.deadlines.end)
 	defer cancel()
 
-	return s.findByID(ctx, r.ID, r.check)
+	return s.findByID(ctx, r.Request.ID, r.check)
 }
 
 // findByID is findEarlier without its timeout. check is nil unless an attempt
