@@ -152,8 +152,7 @@ func (r *run) queueBody(queries *pgx.Batch) error {
 // readRow reads the reply to the statement that writes the row.
 func (r *run) readRow(results pgx.BatchResults) (err error) {
 	if r.task.Last != nil {
-		r.row.Result, r.row.DecidedAt, err = scanStored(results.QueryRow())
-		return err
+		return scanStored(results.QueryRow(), r.row)
 	}
 
 	r.at = phaseRow

@@ -42,6 +42,9 @@ type run struct {
 	publishing bool    // the messages that it publishes name it as their parent
 	keyLocks   []int64 // the locks of its ordered keys, sorted
 
+	cancel  context.CancelFunc // ends the context of a run in steps; nil for a pipeline
+	aborted bool               // its connection has a deadline in the past
+
 	at, sent  phase
 	committed bool  // COMMIT was answered
 	err       error // this run's own failure in a batch; nil: the batch's error applies, if there is one
@@ -103,7 +106,12 @@ func (r *run) openingLength() int {
 }
 
 // begin returns the statement that begins the local transaction.
-func (r *run) begin() string { return "BEGIN ISOLATION LEVEL " + string(r.level()) }
+func (r *run) begin() string {
+	if r.level() == pgx.ReadCommitted {
+		return "BEGIN ISOLATION LEVEL " + string(pgx.ReadCommitted) // a constant
+	}
+	return "BEGIN ISOLATION LEVEL " + string(r.level())
+}
 
 // ownResidue returns what the run itself can leave in its session.
 func (r *run) ownResidue(of func(sql string) residue.Residue) residue.Residue {
@@ -122,11 +130,43 @@ func (r *run) ownResidue(of func(sql string) residue.Residue) residue.Residue {
 	return most
 }
 
+// abortable returns the context for the run's statements. Only a run in steps needs
+// one that can be cancelled, because a handler may wait for anything. A pipeline
+// waits only for its connection, so pgx need not watch a context for it.
+func (r *run) abortable(ctx context.Context) context.Context {
+	if r.inSteps {
+		ctx, r.cancel = context.WithCancel(ctx) //nolint:gosec // endAbort calls it
+	}
+	return ctx
+}
+
+// abort makes the run's statements fail. A deadline in the past is also how pgx
+// ends a statement whose context is cancelled.
+func (r *run) abort() {
+	if r.inSteps {
+		r.cancel()
+		return
+	}
+
+	r.aborted = true
+	_ = r.conn.Conn().PgConn().Conn().SetDeadline(time.Now()) // fails only if the connection is closed
+}
+
+// endAbort cleans up after abortable and abort, once the run has ended.
+func (r *run) endAbort() {
+	switch {
+	case r.inSteps:
+		r.cancel()
+	case r.aborted: // the last reply may have come first, so that the connection lives on
+		_ = r.conn.Conn().PgConn().Conn().SetDeadline(time.Time{})
+	}
+}
+
 // doSafely calls b.do and sends its error to done. If a handler's code panics
 // while a value is encoded, or ends the goroutine, the state of the connection
 // is unknown, so doSafely closes the connection.
 func (b batch) doSafely(ctx context.Context, done chan<- error) {
-	err := error(&txn.Panic{In: txn.PanicHandler, Value: "the handler ended its goroutine"})
+	err := errGoroutineEnded
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = txn.Recovered(txn.PanicHandler, cause)
@@ -139,6 +179,8 @@ func (b batch) doSafely(ctx context.Context, done chan<- error) {
 
 	err = b.do(ctx)
 }
+
+var errGoroutineEnded error = &txn.Panic{In: txn.PanicHandler, Value: "the handler ended its goroutine"}
 
 // prepareRow builds the row with the known result, and starts the lease.
 func (r *run) prepareRow(result json.RawMessage) {
@@ -224,8 +266,9 @@ func (r *run) checkCommitReply(tag pgconn.CommandTag, err error) error {
 	return nil
 }
 
-// scanStored reads the result and the time of the decision.
-func scanStored(row pgx.Row) (result json.RawMessage, decidedAt time.Time, err error) {
-	err = row.Scan((*[]byte)(&result), &decidedAt)
-	return result, decidedAt.UTC(), err
+// scanStored reads the result and the time of the decision into t.
+func scanStored(row pgx.Row, t *txn.Transaction) error {
+	err := row.Scan((*[]byte)(&t.Result), &t.DecidedAt)
+	t.DecidedAt = t.DecidedAt.UTC()
+	return err
 }

@@ -259,9 +259,8 @@ func (s *Runner) runOnce(ctx context.Context, a *txn.Attempt, w task.Task, repla
 // runBatch runs a batch, releases its connection, and returns how each run has ended.
 func (s *Runner) runBatch(ctx context.Context, b batch) []ending {
 	r := b[0]
-	work, abort := context.WithCancel(ctx)
 	done := make(chan error, 1)
-	go b.doSafely(work, done)
+	go b.doSafely(r.abortable(ctx), done)
 
 	limit := time.NewTimer(r.attempt.Kind.Timeout + s.timing.HangGrace)
 	defer limit.Stop()
@@ -275,17 +274,16 @@ func (s *Runner) runBatch(ctx context.Context, b batch) []ending {
 		case err = <-done:
 		default:
 			if waits {
-				s.commitWaiters.Go(func() { s.awaitCommit(ctx, r, done, abort) })
+				s.commitWaiters.Go(func() { s.awaitCommit(ctx, r, done) })
 				return slices.Repeat([]ending{{kind: endWaiting, err: postgres.ErrUnconfirmed}}, len(b))
 			}
 
-			abort()
+			r.abort()
 			if err = <-done; err != nil {
 				err = fmt.Errorf("%w: %w", errOverdue, err)
 			}
 		}
 	}
-	abort()
 
 	endings := b.endings(err)
 	s.release(ctx, r, err)
@@ -316,9 +314,7 @@ const commitPollInterval = time.Second
 // holds on to the connection and the slot, so that the number of waiting
 // transactions stays bounded. If a later write is confirmed and COMMIT still
 // gets no answer, awaitCommit gives the connection up as dead.
-func (s *Runner) awaitCommit(ctx context.Context, r *run, done <-chan error, abort context.CancelFunc) {
-	defer abort()
-
+func (s *Runner) awaitCommit(ctx context.Context, r *run, done <-chan error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.closing, cancel)()
@@ -333,14 +329,14 @@ func (s *Runner) awaitCommit(ctx context.Context, r *run, done <-chan error, abo
 			s.release(context.WithoutCancel(ctx), r, err)
 			return
 		case <-s.closing.Done():
-			abort()
+			r.abort()
 			s.release(context.WithoutCancel(ctx), r, <-done)
 			return
 		case <-tick.C:
 		}
 
 		if confirmed {
-			abort()
+			r.abort()
 		}
 		_, err := s.db.AwaitDurable(ctx)
 		confirmed = err == nil
@@ -387,6 +383,7 @@ func (s *Runner) acquire(ctx context.Context, holder string, timeout time.Durati
 func (s *Runner) release(ctx context.Context, r *run, err error) {
 	defer s.slots.free(r.slot)
 
+	r.endAbort()
 	if conn := r.conn.Conn(); conn.IsClosed() {
 		// Close the socket, too. Otherwise pgx would keep waiting for the
 		// server, and might still try to cancel the statement.

@@ -42,14 +42,20 @@ func (s *slots) mayTake(holder string) bool {
 	if !s.shared {
 		return s.used < size
 	}
-	return budget.IsFair(s.held[holder], size-s.used, size)
+	return s.used < size && budget.IsFair(s.held[holder], size-s.used, size)
 }
 
 // take waits for a slot, and reports whether it got one before ctx ended.
 func (s *slots) take(ctx context.Context, holder string) bool {
-	w := &slotWaiter{holder, make(chan struct{})}
-
 	s.mu.Lock()
+	if len(s.waiting) == 0 && s.mayTake(holder) {
+		s.used++
+		s.held[holder]++
+		s.mu.Unlock()
+		return true
+	}
+
+	w := &slotWaiter{holder, make(chan struct{})}
 	s.waiting = append(s.waiting, w)
 	s.grant()
 	s.mu.Unlock()

@@ -12,7 +12,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"
-	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -196,11 +195,11 @@ func (t Template) bind(in Input) Statement {
 		case "shard_key":
 			s.Args[i] = in.ShardKey
 		case "payload":
-			s.Args[i] = rows.JSON(in.Payload)
+			s.Args[i] = in.Payload
 		case "local_arg":
-			s.Args[i] = rows.JSON(in.LocalArg)
+			s.Args[i] = in.LocalArg
 		case "selector_arg":
-			s.Args[i] = rows.JSON(in.SelectorArg)
+			s.Args[i] = in.SelectorArg
 		}
 	}
 
