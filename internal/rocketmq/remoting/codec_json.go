@@ -1,6 +1,7 @@
 package remoting
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,27 +18,80 @@ var headerOptions = json.JoinOptions(jsontext.AllowInvalidUTF8(true), jsontext.A
 // -Drocketmq.serialize.type=ROCKETMQ.
 func decodeJSONHeader(header []byte) (Frame, error) {
 	var h struct {
-		Code      int                `json:"code"`
-		Version   int                `json:"version"`
-		Opaque    int32              `json:"opaque"`
-		Flag      int32              `json:"flag"`
-		Remark    string             `json:"remark"`
-		ExtFields map[string]*string `json:"extFields"`
+		Code      int        `json:"code"`
+		Version   int        `json:"version"`
+		Opaque    int32      `json:"opaque"`
+		Flag      int32      `json:"flag"`
+		Remark    string     `json:"remark"`
+		ExtFields jsonFields `json:"extFields"`
 	}
 	if err := json.Unmarshal(header, &h, headerOptions); err != nil {
 		return Frame{}, fmt.Errorf("%w: JSON header: %w", ErrFrame, err)
 	}
-	if len(h.ExtFields) > maxFields {
-		return Frame{}, fmt.Errorf("%w: more than %d fields", ErrFrame, maxFields)
+
+	return Frame{
+		Codec:   CodecJSON,
+		Code:    h.Code,
+		Version: h.Version,
+		Opaque:  h.Opaque,
+		Flag:    h.Flag,
+		Remark:  h.Remark,
+		Fields:  h.ExtFields.list,
+	}, nil
+}
+
+// jsonFields reads the object extFields without a map, because each reply has one.
+type jsonFields struct {
+	list []Field // sorted by key
+	read int     // the number of members, including null and repeated ones
+}
+
+var errNoTexts = errors.New("extFields is not an object of strings")
+
+// UnmarshalJSONFrom implements json.UnmarshalerFrom.
+func (f *jsonFields) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	switch begin, err := d.ReadToken(); {
+	case err != nil || begin.Kind() == 'n':
+		return err
+	case begin.Kind() != '{':
+		return errNoTexts
 	}
 
-	frame := Frame{Codec: CodecJSON, Code: h.Code, Version: h.Version, Opaque: h.Opaque, Flag: h.Flag, Remark: h.Remark}
-	for key, value := range h.ExtFields {
-		if value != nil {
-			frame.Fields = append(frame.Fields, Field{Key: key, Value: *value})
+	for d.PeekKind() == '"' {
+		if err := f.readMember(d); err != nil {
+			return err
 		}
 	}
-	slices.SortFunc(frame.Fields, func(a, b Field) int { return strings.Compare(a.Key, b.Key) })
 
-	return frame, nil
+	_, err := d.ReadToken()
+	return err
+}
+
+// readMember reads one field. The last value of a key counts, and null removes the key.
+func (f *jsonFields) readMember(d *jsontext.Decoder) error {
+	f.read++
+	if f.read > maxFields {
+		return fmt.Errorf("more than %d fields", maxFields)
+	}
+
+	name, err := d.ReadToken()
+	if err != nil {
+		return err
+	}
+	key := name.String()
+
+	i, found := slices.BinarySearchFunc(f.list, key, func(a Field, key string) int { return strings.Compare(a.Key, key) })
+	if found {
+		f.list = slices.Delete(f.list, i, i+1)
+	}
+
+	switch value, err := d.ReadToken(); {
+	case err != nil || value.Kind() == 'n':
+		return err
+	case value.Kind() != '"':
+		return errNoTexts
+	default:
+		f.list = slices.Insert(f.list, i, Field{Key: key, Value: value.String()})
+		return nil
+	}
 }
