@@ -80,18 +80,24 @@ func (b *buffer) removeFirst(name txn.Group, n int) []txn.Claim {
 	all := b.groups[name]
 	n = min(n, len(all))
 
-	if n == len(all) {
+	taken := slices.Clone(all[:n])
+	clear(all[:n])
+
+	switch {
+	case len(all) == 0:
 		delete(b.groups, name)
-	} else {
+	case n == len(all): // a busy group fills its slice again
+		b.groups[name] = all[:0]
+	default:
 		b.groups[name] = all[n:]
 	}
 
-	for _, c := range all[:n] {
+	for _, c := range taken {
 		b.count--
 		b.bytes -= len(c.Message.Body)
 	}
 
-	return all[:n:n]
+	return taken
 }
 
 // sweep removes and returns all rows of groups for which isOpen is false, and

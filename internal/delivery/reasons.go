@@ -15,7 +15,7 @@ func (s *Service) Explain(w txn.Waiting, stored string) string {
 	}
 
 	// Only the broker's state says whether this reason is still true.
-	if stored == txn.SilentBrokerReason(w.Broker) || stored == silentProxy {
+	if stored != "" && (stored == txn.SilentBrokerReason(w.Broker) || stored == silentProxy) {
 		stored = ""
 	}
 

@@ -77,7 +77,7 @@ func (g *guard) handleAny(h reply.Handler, scopes []access.Scope, limits ...rout
 			rec.Tenant = p.Tenant
 		}
 		if p != nil {
-			r = r.WithContext(access.With(r.Context(), p))
+			setPrincipal(r, p)
 		}
 
 		// Count before the scope check, so that forbidden requests count
@@ -105,6 +105,12 @@ func (g *guard) handleAny(h reply.Handler, scopes []access.Scope, limits ...rout
 
 		answer(w, r)
 	}
+}
+
+// setPrincipal adds the principal to the context of r. It may change r, because
+// the router has copied the request.
+func setPrincipal(r *http.Request, p *access.Principal) {
+	*r = *r.WithContext(access.With(r.Context(), p))
 }
 
 // handleDocument answers /openapi.yaml. Kinds and their schemas need the scope

@@ -63,16 +63,23 @@ func (g *guard) allowHosts(next http.Handler) http.Handler {
 
 // allows reports whether a value of the header Host is a name of the service.
 func (h *Hosts) allows(host string) bool {
-	name, _, err := net.SplitHostPort(host)
-	if err != nil { // there is no port
-		name = strings.Trim(host, "[]")
-	}
+	name := hostName(host)
 
 	if ip, err := netip.ParseAddr(name); err == nil {
 		return !h.Loopback || ip.IsLoopback()
 	}
 
 	return strings.EqualFold(name, "localhost") || h.isConfigured(name, host)
+}
+
+// hostName returns a value of the header Host without its port and brackets.
+func hostName(host string) string {
+	if strings.Contains(host, ":") {
+		if name, _, err := net.SplitHostPort(host); err == nil {
+			return name
+		}
+	}
+	return strings.Trim(host, "[]")
 }
 
 // allowsOrigin reports whether pages of the origin may send requests: the

@@ -74,7 +74,7 @@ func newPanicCounter(reg prometheus.Registerer) *prometheus.CounterVec {
 func (o *observer) observe(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		start := time.Now()
-		rec := &reply.Recorder{ResponseWriter: w, RequestID: requestID(r.Header), Done: r.Context().Done()}
+		rec := &reply.Recorder{ResponseWriter: w, RequestID: requestID(r.Header), Context: r.Context()}
 		w.Header().Set("X-Request-Id", rec.RequestID)
 		if o.stopping() {
 			w.Header().Set("Connection", "close")

@@ -248,7 +248,7 @@ func (r *Router) chooseFrom(
 func (r *Router) liveQueues(ctx context.Context, v *view) ([]txn.Queue, error) {
 	live, err := r.usableQueues(ctx, v)
 	if txn.ReasonOf(err) == txn.ReasonSettings {
-		v.settingsErr.Store(&err)
+		v.settingsErr.Store(new(err))
 	} else if err == nil {
 		v.settingsErr.Store(nil)
 	}

@@ -47,7 +47,10 @@ func base62(n *big.Int, length int) string {
 type Hash [sha256.Size]byte
 
 // HashOf returns the hash of a key.
-func HashOf(key string) Hash { return sha256.Sum256([]byte(key)) }
+func HashOf(key string) Hash {
+	var room [128]byte // keeps the copy of a key off the heap
+	return sha256.Sum256(append(room[:0], key...))
+}
 
 // ParseHash reads a hash in the format of String.
 func ParseHash(text string) (Hash, error) {

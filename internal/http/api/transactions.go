@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,16 +29,19 @@ func (h *Handlers) Submit(pathKind string) reply.Handler {
 			request.Kind = pathKind
 		}
 
-		var forbidden error
+		var refusal error
 		if pathKind != "" || err == nil {
-			forbidden = h.Kinds.Allow(r.Context(), request.Kind)
+			refusal = h.Kinds.Allow(r.Context(), request.Kind)
 		}
 		if err != nil {
-			return refusalOfUnread(err, forbidden)
+			return refusalOfUnread(err, refusal)
+		}
+		if refusal == nil {
+			refusal = h.Access.CheckID(r.Context(), request.ID)
 		}
 
 		var t *txn.Transaction
-		if refusal := cmp.Or(forbidden, h.Access.CheckID(r.Context(), request.ID)); refusal != nil {
+		if refusal != nil {
 			t, err = h.Transactions.ReplayOr(r.Context(), request, refusal)
 		} else {
 			t, err = h.submit(r.Context(), request)

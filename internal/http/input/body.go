@@ -106,8 +106,11 @@ func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, share *budget.Shar
 	conn := http.NewResponseController(w)
 	_ = conn.SetReadDeadline(time.Now().Add(b.Timeout)) // a slow body must not use up the time for the answer
 
-	body := io.Reader(http.MaxBytesReader(w, r.Body, MaxBody))
+	body := io.Reader(r.Body)
 	length := r.ContentLength
+	if length <= 0 { // net/http ends other bodies at their length
+		body = http.MaxBytesReader(w, r.Body, MaxBody)
+	}
 	if compressed {
 		inflated := inflate(body)
 		defer inflated.release()

@@ -1,6 +1,7 @@
 package reply
 
 import (
+	"context"
 	"net/http"
 )
 
@@ -17,18 +18,14 @@ type Recorder struct {
 	HungUp      bool   // the client hung up before the header was written
 	Err         error
 	EndSpan     func(route string, status int) // ends the request's span; nil: the request is not traced
-	Done        <-chan struct{}                // closed when the client hangs up, or the request is over
+	Context     context.Context                // ends when the client hangs up, or the request is over
 }
 
 // WriteHeader records the status.
 func (r *Recorder) WriteHeader(status int) {
 	if r.Status == 0 && status >= http.StatusOK {
 		r.Status = status
-		select {
-		case <-r.Done:
-			r.HungUp = true
-		default:
-		}
+		r.HungUp = r.Context != nil && r.Context.Err() != nil
 	}
 
 	r.ResponseWriter.WriteHeader(status)

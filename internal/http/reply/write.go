@@ -9,19 +9,22 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// The media types of answers, as values of headers. All answers share these
+// The media types of answers, and other values of headers. All answers share these
 // slices, so nothing may change them.
 var (
 	TypeJSON    = []string{"application/json"}
 	typeProblem = []string{"application/problem+json"}
 	TypeYAML    = []string{"application/yaml"}
+
+	noSniff = []string{"nosniff"}
+	noStore = []string{"no-store"}
 )
 
 // SetCommonHeaders sets the headers of every answer: caches must not store it, and
 // browsers must not guess its type.
 func SetCommonHeaders(header http.Header) {
-	header.Set("X-Content-Type-Options", "nosniff")
-	header.Set("Cache-Control", "no-store")
+	header["X-Content-Type-Options"] = noSniff
+	header["Cache-Control"] = noStore
 }
 
 // SetReplayed marks an answer that repeats an earlier one. Most bodies say so

@@ -4,6 +4,7 @@ package sessions
 
 import (
 	"crypto/tls"
+	"errors"
 	"net"
 	"syscall"
 
@@ -12,7 +13,7 @@ import (
 
 // Silent reports whether nothing has arrived on an idle connection: neither
 // EOF, nor the error with which a server ends a session. It does not block, and
-// leaves the data unread. It returns false if it cannot peek at the socket.
+// leaves the data unread. It returns false if it cannot poll the socket.
 func Silent(conn net.Conn) bool {
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()
@@ -31,9 +32,11 @@ func Silent(conn net.Conn) bool {
 	// Control does not wait. Read could, because pgx may have left a reader on
 	// the connection.
 	err = raw.Control(func(fd uintptr) {
-		var one [1]byte
-		_, _, peekErr := unix.Recvfrom(int(fd), one[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
-		quiet = peekErr == unix.EAGAIN || peekErr == unix.EWOULDBLOCK
+		arrived, pollErr := 0, error(unix.EINTR)
+		for errors.Is(pollErr, unix.EINTR) {
+			arrived, pollErr = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+		}
+		quiet = pollErr == nil && arrived == 0
 	})
 
 	return err == nil && quiet
