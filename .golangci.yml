@@ -26,11 +26,11 @@ linters:
       checks: [all, -QF1008, -ST1000]
     depguard:
       rules:
-        # Of this module, the domain imports only the pauses and the budget.
+        # Of this module, the domain imports only the pauses and the quotas.
         domain:
           list-mode: lax
           files: ["**/internal/txn/*.go", "!$test"]
-          allow: [github.com/txsvc/txsvc/internal/util/pause, github.com/txsvc/txsvc/internal/util/budget]
+          allow: [github.com/txsvc/txsvc/internal/util/pause, github.com/txsvc/txsvc/internal/util/quota]
           deny:
             - pkg: github.com/txsvc/txsvc
         # The packages below the domain import only the domain, one another and helpers.

@@ -11,7 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/payload"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // Handler is a local transaction in Go.
@@ -144,7 +144,7 @@ type parsingSchema struct {
 // Parse implements txn.Parser. It checks the names itself, because a handler that
 // parses with encoding/json ignores their letter case.
 func (p parsingSchema) Parse(payload json.RawMessage) (any, bool) {
-	defer budget.WaitToParse(payload).Free()
+	defer quota.WaitToParse(payload).Free()
 
 	if len(p.CheckNames(payload)) > 0 {
 		return nil, false

@@ -18,7 +18,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/txsvc/txsvc/internal/server"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // Main runs the command that the process's arguments name, and exits. If err is
@@ -64,7 +64,7 @@ func configureGC() (ballast []byte) {
 	}
 
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(budget.Heap)
+		debug.SetMemoryLimit(quota.Heap)
 	}
 
 	return ballast

@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 const (
 	// bufferCount and bufferBytes bound the messages that wait in memory.
 	// Further rows wait in the database.
 	bufferCount = 10_000
-	bufferBytes = budget.Outbox
+	bufferBytes = quota.Outbox
 )
 
 // buffer keeps new rows of this process in memory until their messages are

@@ -13,8 +13,8 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/quota"
 	"github.com/txsvc/txsvc/internal/util/stepsize"
 )
 
@@ -33,18 +33,18 @@ type dispatcher struct {
 	availability *courier.Availability
 	scheduler    *worker.Scheduler
 	backlogs     *worker.Backlogs
-	memory       *budget.Pool
+	memory       *quota.Pool
 	timing       txn.Timing
 	log          *slog.Logger
 
 	buffer buffer
 
 	mu     sync.Mutex
-	groups map[txn.Group]*group
+	groups map[txn.Group]*groupWork
 }
 
-// group is what the dispatcher knows of the rows of one txn.Group.
-type group struct {
+// groupWork is what the dispatcher knows of the rows of one txn.Group.
+type groupWork struct {
 	txn.Group
 
 	mayHaveRows atomic.Bool // the database may have unordered rows to claim
@@ -58,12 +58,12 @@ type group struct {
 }
 
 // limit returns the number of rows in the next claim.
-func (g *group) limit() int { return g.size.Next(worker.ClaimLimit) }
+func (g *groupWork) limit() int { return g.size.Next(worker.ClaimLimit) }
 
-func (g *group) isOrdered() bool { return g.Topic != "" && g.Broker == "" }
+func (g *groupWork) isOrdered() bool { return g.Topic != "" && g.Broker == "" }
 
 // requestSearch makes the group's next step look for rows in the database.
-func (g *group) requestSearch() {
+func (g *groupWork) requestSearch() {
 	if g.isOrdered() {
 		g.keys.requestScan()
 	} else {
@@ -71,18 +71,18 @@ func (g *group) requestSearch() {
 	}
 }
 
-func (g *group) awaits(broker string) bool {
+func (g *groupWork) awaits(broker string) bool {
 	_, isAwaited := g.awaited.Load(broker)
 	return isAwaited
 }
 
-func (d *dispatcher) group(name txn.Group) *group {
+func (d *dispatcher) group(name txn.Group) *groupWork {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	g := d.groups[name]
 	if g == nil {
-		g = &group{Group: name}
+		g = &groupWork{Group: name}
 		d.groups[name] = g
 	}
 
@@ -194,7 +194,7 @@ func (d *dispatcher) Step(ctx context.Context, name txn.Group) (more bool) {
 }
 
 // openBrokers returns the brokers whose rows in the group can be delivered now.
-func (d *dispatcher) openBrokers(g *group) []string {
+func (d *dispatcher) openBrokers(g *groupWork) []string {
 	switch {
 	case g.isOrdered():
 		return d.availability.Brokers(g.Topic)
@@ -250,7 +250,7 @@ func (d *dispatcher) sendBufferedMeanwhile(ctx context.Context, name txn.Group) 
 
 // sendUnordered delivers the rows that have been due longest, and reports whether
 // there may be more.
-func (d *dispatcher) sendUnordered(ctx context.Context, g *group, brokers []string) (more bool) {
+func (d *dispatcher) sendUnordered(ctx context.Context, g *groupWork, brokers []string) (more bool) {
 	if g.wasFull && g.Topic != "" {
 		defer d.sendBufferedMeanwhile(ctx, g.Group)()
 	}
@@ -268,7 +268,7 @@ func (d *dispatcher) sendUnordered(ctx context.Context, g *group, brokers []stri
 }
 
 // stepOrdered delivers rows of the keys that are next in the queue.
-func (d *dispatcher) stepOrdered(ctx context.Context, g *group, brokers []string) (more bool) {
+func (d *dispatcher) stepOrdered(ctx context.Context, g *groupWork, brokers []string) (more bool) {
 	if err := d.scanKeys(ctx, g, brokers); err != nil {
 		d.warn(ctx, g, err)
 		return false
@@ -302,7 +302,7 @@ func (d *dispatcher) stepOrdered(ctx context.Context, g *group, brokers []string
 
 // retryLater claims the blocked keys again, after pauses that double. Usually another
 // replica is sending their heads, and that replica does not know of the new rows.
-func (d *dispatcher) retryLater(g *group, blocked map[string]time.Time) {
+func (d *dispatcher) retryLater(g *groupWork, blocked map[string]time.Time) {
 	if len(blocked) == 0 {
 		return
 	}
@@ -315,7 +315,7 @@ func (d *dispatcher) retryLater(g *group, blocked map[string]time.Time) {
 }
 
 // scanKeys reads the next heads of keys from the database, if the scan is next.
-func (d *dispatcher) scanKeys(ctx context.Context, g *group, brokers []string) error {
+func (d *dispatcher) scanKeys(ctx context.Context, g *groupWork, brokers []string) error {
 	after, ok := g.keys.nextScan()
 	if !ok {
 		return nil
@@ -336,7 +336,7 @@ func (d *dispatcher) scanKeys(ctx context.Context, g *group, brokers []string) e
 // returns the claims and the ids of the visible messages. ok is false if the
 // database has failed; the next poll then starts the group again.
 func (d *dispatcher) dispatch(
-	ctx context.Context, g *group, query func(context.Context) ([]txn.Claim, error),
+	ctx context.Context, g *groupWork, query func(context.Context) ([]txn.Claim, error),
 ) (claims []txn.Claim, visible map[string]bool, ok bool) {
 	var permit *worker.Permit
 	if g.wasFull {
@@ -388,7 +388,7 @@ func (d *dispatcher) dispatch(
 
 // finishLater frees the memory of a claim when its late deliveries have ended. The
 // group claims no further rows of their brokers meanwhile, and then looks for them.
-func (d *dispatcher) finishLater(ctx context.Context, g *group, late []courier.LateDelivery, free func()) {
+func (d *dispatcher) finishLater(ctx context.Context, g *groupWork, late []courier.LateDelivery, free func()) {
 	if len(late) == 0 {
 		free()
 		return
@@ -411,7 +411,7 @@ func (d *dispatcher) finishLater(ctx context.Context, g *group, late []courier.L
 	})
 }
 
-func (d *dispatcher) warn(ctx context.Context, g *group, err error) {
+func (d *dispatcher) warn(ctx context.Context, g *groupWork, err error) {
 	if ctx.Err() == nil {
 		d.log.WarnContext(ctx, "failed to claim pending deliveries; retrying", "topic", g.Topic, "error", err)
 	}
@@ -422,7 +422,7 @@ var errClaimTooLate = errors.New("the deadline for sending has passed")
 // adjustLimit sizes the next claim, so that its rows can be sent within their
 // time to write. Otherwise a busy database or a long search could make the
 // dispatcher claim the same rows again and again, and send none.
-func (d *dispatcher) adjustLimit(ctx context.Context, g *group, claims []txn.Claim, visible int) {
+func (d *dispatcher) adjustLimit(ctx context.Context, g *groupWork, claims []txn.Claim, visible int) {
 	timeLeft := time.Until(claims[0].Lease.WriteBefore)
 
 	// Small claims always grow, because a late reply takes as long for

@@ -11,11 +11,12 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // Ports are the interfaces that deliveries use.
 type Ports struct {
-	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
+	Memory    *quota.Pool  // for the bodies that are read from the database; nil: no limit
 	Budget    *budget.Time // for searches, counts and upkeep
 	Store     Store
 	Published publisher.Store

@@ -126,7 +126,7 @@ func (s *Service) addParts(ports Ports, metrics *metrics.Metrics) {
 		memory:       ports.Memory,
 		timing:       s.timing,
 		log:          s.log,
-		groups:       make(map[txn.Group]*group),
+		groups:       make(map[txn.Group]*groupWork),
 	}
 
 	s.checkbacks = &checkbacks{

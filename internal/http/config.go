@@ -13,7 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/http/permit"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/tally"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // Config has the parts that the API calls. All of them are required, unless
@@ -45,7 +45,7 @@ type Config struct {
 	Access   permit.Access
 	Hosts    Hosts // the host names that requests may use; zero: all
 	Overload Overload
-	Memory   *budget.Pool // for requests; nil: a pool of its own
+	Memory   *quota.Pool // for requests; nil: a pool of its own
 	// CORS has the origins whose pages may send requests, in the form that
 	// browsers send; empty: only those of Hosts.
 	CORS []string

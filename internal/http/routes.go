@@ -20,7 +20,7 @@ import (
 	"github.com/txsvc/txsvc/internal/http/openapi"
 	"github.com/txsvc/txsvc/internal/http/reply"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // New returns the handler of the whole API. It fails if the path of a kind
@@ -57,7 +57,7 @@ func addRoutes(r chi.Router, c *Config) error {
 		return err
 	}
 
-	bodies := &input.Bodies{Pool: cmp.Or(c.Memory, budget.New(budget.Requests)), Timeout: c.Timing.BodyTimeout}
+	bodies := &input.Bodies{Pool: cmp.Or(c.Memory, quota.New(quota.Requests)), Timeout: c.Timing.BodyTimeout}
 	input.RegisterMetrics(c.Registerer, bodies)
 
 	auditor := audit.New(c.Audit, c.Log)

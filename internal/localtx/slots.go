@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // slots shares the pool's connections among the kinds, so that a kind that waits
@@ -42,7 +42,7 @@ func (s *slots) mayTake(holder string) bool {
 	if !s.shared {
 		return s.used < size
 	}
-	return s.used < size && budget.IsFair(s.held[holder], size-s.used, size)
+	return s.used < size && quota.IsFair(s.held[holder], size-s.used, size)
 }
 
 // take waits for a slot, and reports whether it got one before ctx ended.

@@ -16,7 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/gate"
 	txnmetrics "github.com/txsvc/txsvc/internal/txn/metrics"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // Broker is the part of RocketMQ that sending needs.
@@ -60,7 +60,7 @@ type Config struct {
 
 // DefaultConfig returns the default limits.
 func DefaultConfig() Config {
-	return Config{MaxInFlight: 1024, MaxWaiting: 10_000, MaxWaitingBytes: budget.Async, Timing: txn.DefaultTiming()}
+	return Config{MaxInFlight: 1024, MaxWaiting: 10_000, MaxWaitingBytes: quota.Async, Timing: txn.DefaultTiming()}
 }
 
 // Service sends messages. It is safe for concurrent use.
@@ -72,7 +72,7 @@ type Service struct {
 	broker     Broker
 	metrics    *metrics
 	gate       *gate.Gate
-	gateGroup  *gate.Group // the gate's group for requests that wait for the broker
+	gateClass  *gate.Class // the gate's class for requests that wait for the broker
 	backlogs   *backlogs
 }
 
@@ -104,7 +104,7 @@ func New(
 	}
 	s.gate = gate.New(gateConfig, txnmetrics.NewGate(instruments.In(reg), "txsvc_messages_",
 		"requests to /v1/messages"))
-	s.gateGroup = s.gate.NewGroup()
+	s.gateClass = s.gate.NewClass()
 
 	s.metrics.initSeries(s.topicNames, config)
 	s.backlogs = newBacklogs(config, broker, s.metrics, log)
@@ -144,15 +144,15 @@ func (s *Service) Send(ctx context.Context, r Request) (*Receipt, error) {
 	}
 	list, size = r.withTracestate(list, size, s.broker.Size)
 
-	pass, err := s.gate.Enter(ctx, s.gateGroup)
+	pass, err := s.gate.Enter(ctx, s.gateClass)
 	if err != nil {
 		return nil, err
 	}
 	sent := false
 	defer func() { pass.Leave(sent && r.Mode == ModeSync) }()
 
-	budget := s.config.Timing.MessageBudget()
-	deadline := time.Now().Add(budget.Route)
+	stages := s.config.Timing.MessageStages()
+	deadline := time.Now().Add(stages.Route)
 	routeCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 
@@ -169,7 +169,7 @@ func (s *Service) Send(ctx context.Context, r Request) (*Receipt, error) {
 	case r.Mode != ModeSync && s.config.Proxied && time.Until(r.DeliverAt) > txn.ProxyDelay:
 		// Wait for the proxy: only its answer tells whether it allows such a
 		// delay, and the service could not report a refusal later.
-		err = s.sendSync(ctx, d, &r, receipt, list, deadline.Add(budget.Half))
+		err = s.sendSync(ctx, d, &r, receipt, list, deadline.Add(stages.Half))
 		receipt.Status = statusAccepted
 		receipt.Advice = adviceProxyAnswered
 	case r.Mode == ModeAsync:
@@ -181,7 +181,7 @@ func (s *Service) Send(ctx context.Context, r Request) (*Receipt, error) {
 		receipt.Advice = adviceOneWay
 		err = s.sendOneWay(list)
 	default:
-		err = s.sendSync(ctx, d, &r, receipt, list, deadline.Add(budget.Half))
+		err = s.sendSync(ctx, d, &r, receipt, list, deadline.Add(stages.Half))
 	}
 	if err != nil {
 		return nil, err

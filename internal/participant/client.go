@@ -21,7 +21,7 @@ import (
 	"github.com/sony/gobreaker/v2"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 	"github.com/txsvc/txsvc/internal/util/redact"
 	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
@@ -307,7 +307,7 @@ func (c *Client) unreachable(ctx context.Context, p txn.Prepared, err error) txn
 // parseAnswer reads an answer: an object with one of three states, and possibly a
 // payload and a result. It ignores other members.
 func parseAnswer(body []byte) txn.CheckAnswer {
-	defer budget.WaitToParse(body).Free()
+	defer quota.WaitToParse(body).Free()
 
 	reader := strictjson.Open(body)
 	defer reader.Close()

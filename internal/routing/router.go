@@ -85,7 +85,7 @@ type Router struct {
 	topics        []string         // sorted
 	kinds         map[string]*txn.Kind
 	config        Config
-	acceptedReads flight.Group[*acceptance] // reads accepted lists, by topic
+	acceptedReads flight.Calls[*acceptance] // reads accepted lists, by topic
 	// retired are the brokers that are gone for good, sorted; nil: none. The
 	// slice is replaced, and never changed.
 	retired atomic.Pointer[[]string]

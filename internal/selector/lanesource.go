@@ -9,8 +9,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/jsonpointer"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // byShardKey chooses the lane by the shard key, so that all messages of a key
@@ -159,7 +159,7 @@ func (s source) fieldError(message string) error {
 
 // parseLaneArg parses a selector_arg of the form {"lane": …, "arg": …}.
 func parseLaneArg(arg jsontext.Value) (lane, inner jsontext.Value, err error) {
-	defer budget.WaitToParse(arg).Free()
+	defer quota.WaitToParse(arg).Free()
 
 	reader := jsontext.NewDecoder(bytes.NewBuffer(arg))
 	if _, err := reader.ReadToken(); err != nil {

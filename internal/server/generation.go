@@ -169,7 +169,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		Dependencies: NewDependencies(store.DB, mq, router, kinds),
 		deliveries:   g.deliveries,
 		sequences:    g.sequences,
-		guardChecks:  p.guard.Checks,
+		authChecks:   p.auth.Checks,
 		reload:       &p.reloadFailure,
 		sql:          &sqlCheck{plan: plan, db: p.db, log: log},
 	}
@@ -199,7 +199,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		Registerer:   g.registry,
 		Log:          p.requestLog,
 		Hosts:        p.hosts(),
-		Access:       p.guard.access,
+		Access:       p.auth.access,
 		Audit:        p.auditRecords,
 		CORS:         p.CORSOrigins,
 		Stopping:     p.stopping,

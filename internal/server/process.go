@@ -20,7 +20,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/flow"
 	"github.com/txsvc/txsvc/internal/txn/tally"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 	"github.com/txsvc/txsvc/internal/util/repeats"
 )
 
@@ -42,11 +42,11 @@ type process struct {
 	auditRecords  *audit.Records
 	tally         tally.Tally
 	counts        *activity.Counts
-	guard         *guard
+	auth          *authentication
 	tenants       *apikeys.Tenants
 	limiter       *access.Limiter
-	requestMemory *budget.Pool // the memory for requests
-	backlogMemory *budget.Pool // the memory for messages that are read from the database
+	requestMemory *quota.Pool // the memory for requests
+	backlogMemory *quota.Pool // the memory for messages that are read from the database
 	allowList     participant.Allow
 	stopping      <-chan struct{}
 	connections   *listener.Connections // the open connections of HTTP clients
@@ -77,8 +77,8 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, requestLog *
 		limiter:       s.limiter(),
 		allowList:     allowList,
 		stopping:      ctx.Done(),
-		requestMemory: budget.New(budget.Requests),
-		backlogMemory: budget.New(budget.Backlogs),
+		requestMemory: quota.New(quota.Requests),
+		backlogMemory: quota.New(quota.Backlogs),
 		tracer:        traces.New(ctx, Version(), log),
 	}
 
@@ -95,7 +95,7 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, requestLog *
 	p.auditRecords = audit.New(p.db, log)
 	p.counts = activity.New(p.db, &p.tally, log)
 
-	p.guard, err = s.AuthOptions.Open(ctx, s.ExtraKeys, p.databaseKeys, log)
+	p.auth, err = s.AuthOptions.Open(ctx, s.ExtraKeys, p.databaseKeys, log)
 	if err != nil {
 		p.close(ctx)
 		return nil, err
@@ -108,18 +108,18 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, requestLog *
 	}
 	p.connection = &connection{Messaging: mq}
 
-	p.tenants = apikeys.NewTenants(p.db, p.guard.tenants, log)
-	p.guard.access.Anonymous = s.Anonymous
-	p.guard.access.Tenants = p.tenants
+	p.tenants = apikeys.NewTenants(p.db, p.auth.tenants, log)
+	p.auth.access.Anonymous = s.Anonymous
+	p.auth.access.Tenants = p.tenants
 
-	if p.guard.access.Authenticator != nil && p.guard.tls == nil && !s.IsLoopback() {
+	if p.auth.access.Authenticator != nil && p.auth.tls == nil && !s.IsLoopback() {
 		log.WarnContext(ctx, "TLS is off; API keys and tokens are not encrypted on the network")
 	}
 
-	expiries := keyExpiries{list: p.guard.Expiries, log: log}
+	expiries := keyExpiries{list: p.auth.Expiries, log: log}
 	p.registry.MustRegister(expiries)
 	if s.requiresKey() {
-		p.guard.loops = append(p.guard.loops, expiries.Run)
+		p.auth.loops = append(p.auth.loops, expiries.Run)
 	}
 
 	registerProcessMetrics(p.registry)
@@ -160,7 +160,7 @@ func (p *process) run(ctx context.Context) (stop func()) {
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 
 	var loops sync.WaitGroup
-	for _, loop := range append(p.guard.loops, p.tenants.Run, p.counts.Run, p.residue.Run) {
+	for _, loop := range append(p.auth.loops, p.tenants.Run, p.counts.Run, p.residue.Run) {
 		loops.Go(func() { loop(background) })
 	}
 	if p.sweeper != nil {

@@ -134,11 +134,11 @@ func NewCheck(name string, err error, detail string, degrades bool) http.Check {
 // readiness answers /readyz, from the dependencies and from the state of the process.
 type readiness struct {
 	Dependencies
-	deliveries  *delivery.Service
-	sequences   *upkeep.Sequences
-	guardChecks []func() http.Check
-	reload      *reloadFailure
-	sql         *sqlCheck
+	deliveries *delivery.Service
+	sequences  *upkeep.Sequences
+	authChecks []func() http.Check
+	reload     *reloadFailure
+	sql        *sqlCheck
 }
 
 // Ready implements http.Readiness.
@@ -151,7 +151,7 @@ func (r readiness) Ready(ctx context.Context) []http.Check {
 		checks = append(checks, s...)
 	}
 
-	for _, check := range r.guardChecks {
+	for _, check := range r.authChecks {
 		checks = append(checks, check())
 	}
 	checks = append(checks, r.reload.check()...)

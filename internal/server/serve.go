@@ -103,7 +103,7 @@ func Serve(ctx context.Context, socket net.Listener, s Settings, log *slog.Logge
 			"listener_closes_in", s.DrainDelay.String(), "requests_end_within", s.ShutdownTimeout.String())
 	})
 
-	transport := listener.Transport{TLS: p.guard.tls, H2C: s.H2C, Connections: p.connections}
+	transport := listener.Transport{TLS: p.auth.tls, H2C: s.H2C, Connections: p.connections}
 	server := listener.NewServer(reloader, transport, log, timing, plan.Kinds)
 	err = listener.Serve(ctx, server, transport.Connections.Listener(socket), listener.Stop{
 		DrainDelay: s.DrainDelay,

@@ -276,9 +276,9 @@ func (t Timing) SearchPause() time.Duration { return 2 * t.FirstBackoff }
 // backoffSum is the sum of n pauses, each twice as long as the one before.
 func backoffSum(first time.Duration, n int) time.Duration { return first * (1<<n - 1) }
 
-// Budget has the longest time of each stage of a request. A stage that ends
+// Stages has the longest time of each stage of a request. A stage that ends
 // early leaves its time to later ones; no stage can take the time of others.
-type Budget struct {
+type Stages struct {
 	Replay  time.Duration // to look for an earlier request with the same id
 	KeyLock time.Duration // to wait for earlier requests of the same ordered shard key
 	Route   time.Duration // to pick a queue
@@ -289,15 +289,15 @@ type Budget struct {
 }
 
 // Total is the longest time of a request.
-func (b Budget) Total() time.Duration {
-	return b.Replay + b.KeyLock + b.Route + b.Half + b.Runs + b.Outcome + b.End
+func (s Stages) Total() time.Duration {
+	return s.Replay + s.KeyLock + s.Route + s.Half + s.Runs + s.Outcome + s.End
 }
 
-// Budget returns the time budget of a request of the kind. It assumes the worst
-// case in each stage.
-func (t Timing) Budget(kind *Kind) Budget {
-	b := Budget{
-		Replay: t.ReplayBudget(),
+// Stages returns the times of a request of the kind. It assumes the worst case in
+// each stage.
+func (t Timing) Stages(kind *Kind) Stages {
+	s := Stages{
+		Replay: t.ReplayTime(),
 		Route:  t.ReplyTimeout,
 		// The request may first wait for a batch and fail in it, and may wait
 		// for a connection for the kind's timeout. Each run then has the whole
@@ -311,44 +311,44 @@ func (t Timing) Budget(kind *Kind) Budget {
 
 	switch {
 	case kind.IsExternal(): // only its row is written
-		b.Runs = t.StatementTimeout
+		s.Runs = t.StatementTimeout
 		if kind.External.HoldsKey {
-			b.KeyLock = kind.Timeout
-			b.Runs = t.StatementTimeout + t.ShardKeyTimeout
+			s.KeyLock = kind.Timeout
+			s.Runs = t.StatementTimeout + t.ShardKeyTimeout
 		}
 	case kind.Ordered:
-		b.KeyLock = kind.Timeout
+		s.KeyLock = kind.Timeout
 	}
 
 	// If no queue can be used now, the last known ones are read.
 	if kind.Via == ViaOutbox || kind.Fallback == FallbackOutbox {
-		b.Route += t.AcceptedQueryTimeout
+		s.Route += t.AcceptedQueryTimeout
 	}
 	if kind.Via != ViaOutbox {
-		b.Half = t.sendBudget()
+		s.Half = t.sendTime()
 	}
 
-	return b
+	return s
 }
 
-// sendBudget is the time for a message that is tried, refused because its queue is
+// sendTime is the time for a message that is tried, refused because its queue is
 // gone, and routed again.
-func (t Timing) sendBudget() time.Duration {
+func (t Timing) sendTime() time.Duration {
 	return backoffSum(t.BusyPause, maxBusyPauses) + MaxSendTries*(t.SendTimeout+t.RollbackTimeout) + t.RefreshTimeout
 }
 
-// MessageBudget returns the time budget of a request without a transaction.
-func (t Timing) MessageBudget() Budget {
-	return Budget{Route: t.ReplyTimeout + t.ShortTimeout, Half: t.sendBudget()}
+// MessageStages returns the times of a request without a transaction.
+func (t Timing) MessageStages() Stages {
+	return Stages{Route: t.ReplyTimeout + t.ShortTimeout, Half: t.sendTime()}
 }
 
-// ReplayBudget returns the time in which a request finds an earlier one with its id.
-func (t Timing) ReplayBudget() time.Duration { return t.OutcomeTimeout + t.StatementTimeout }
+// ReplayTime returns the time in which a request finds an earlier one with its id.
+func (t Timing) ReplayTime() time.Duration { return t.OutcomeTimeout + t.StatementTimeout }
 
-// DecisionBudget returns the time budget of a request that decides prepared
+// DecisionStages returns the times of a request that decides prepared
 // transactions.
-func (t Timing) DecisionBudget() Budget {
-	return Budget{
+func (t Timing) DecisionStages() Stages {
+	return Stages{
 		Replay:  t.StatementTimeout,
 		Runs:    t.StatementTimeout,
 		Outcome: t.StatementTimeout,
@@ -360,9 +360,9 @@ func (t Timing) DecisionBudget() Budget {
 // LongestRequest is the longest time of any request, with or without a transaction of
 // one of the kinds.
 func (t Timing) LongestRequest(kinds []*Kind) time.Duration {
-	longest := max(t.MessageBudget().Total(), t.DecisionBudget().Total())
+	longest := max(t.MessageStages().Total(), t.DecisionStages().Total())
 	for _, kind := range kinds {
-		longest = max(longest, t.Budget(kind).Total())
+		longest = max(longest, t.Stages(kind).Total())
 	}
 	return longest
 }

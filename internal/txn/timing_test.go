@@ -68,7 +68,7 @@ func TestAnAnswerFindsItsConnection(t *testing.T) {
 		{Timeout: time.Second, Options: Options{Via: ViaOutbox}},
 	} {
 		by := timing.AnswerTimeout([]*Kind{kind})
-		if follower := timing.BodyTimeout + timing.Budget(kind).Total() + FollowSlack; by <= follower {
+		if follower := timing.BodyTimeout + timing.Stages(kind).Total() + FollowSlack; by <= follower {
 			t.Errorf("timeout %s: the connection ends after %s, a follower may wait for %s", kind.Timeout, by, follower)
 		}
 
@@ -103,7 +103,7 @@ func TestBoundOfLists(t *testing.T) {
 			},
 		} {
 			kind.Timeout = timeout
-			b := DefaultTiming().Budget(kind)
+			b := DefaultTiming().Stages(kind)
 
 			bound := time.Duration(seconds)*time.Second + time.Duration(times)*timeout
 			if got := b.Total() - b.End; got > bound {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // State is the known state of the local transaction.
@@ -254,7 +254,7 @@ type Request struct {
 	Header      func(name string) string // reads the HTTP request, for selectors; nil: there is none
 	Parsed      any                      // the result of the kind's Parser; nil without one
 	Further     []FurtherMessage         // made by the kind's rules from the payload
-	Memory      *budget.Share            // where the request reserves memory for its further messages
+	Memory      *quota.Share             // where the request reserves memory for its further messages
 	Caller      Caller                   // nil: it may see all transactions of its tenant
 	KeyTopics   []string                 // the topics to which the client may send further messages; empty: all
 	Proxied     bool                     // its messages go through a proxy; set together with the full id

@@ -41,7 +41,7 @@ type published struct {
 	service       time.Duration   // the service's CPU time for the backlog
 	postgres      time.Duration
 	broker        time.Duration
-	budget        *budget // nil: the relay answers no requests
+	slowdown      *slowdown // nil: the relay answers no requests
 }
 
 func (b *bench) preparePublish(ctx context.Context, topic string) (err error) {
@@ -218,10 +218,10 @@ func (r *published) write(w io.Writer, relay *relay) {
 		float64(r.messages)/r.took.Seconds(), r.messages,
 		each(r.service+r.postgres+r.broker), each(r.service), each(r.postgres), each(r.broker))
 
-	if b := r.budget; b != nil {
+	if b := r.slowdown; b != nil {
 		fmt.Fprintf(w, "  beside requests    %9.0f messages per second; "+
 			"p99 of %d requests a second %.1f ms, %.1f times the usual %.1f\n",
-			b.perSecond, budgetRate, milliseconds(b.duringBacklog), float64(b.duringBacklog)/float64(b.usual),
+			b.perSecond, slowdownRate, milliseconds(b.duringBacklog), float64(b.duringBacklog)/float64(b.usual),
 			milliseconds(b.usual))
 	}
 	fmt.Fprintln(w)

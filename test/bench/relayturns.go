@@ -157,7 +157,7 @@ func (r *relayRun) drain(ctx context.Context) (err error) {
 	return nil
 }
 
-// report measures single messages and the budget, and prints them with the
+// report measures single messages and the slowdown, and prints them with the
 // backlog whose time is the median.
 func (r *relayRun) report(ctx context.Context) (err error) {
 	warm := slices.SortedFunc(slices.Values(r.drains[coldBacklogs:]), func(a, b published) int {
@@ -172,7 +172,7 @@ func (r *relayRun) report(ctx context.Context) (err error) {
 		return err
 	}
 	if r.relay.path != "" {
-		result.budget, err = r.bench.measureBudget(ctx, r.relay, r.process)
+		result.slowdown, err = r.bench.measureSlowdown(ctx, r.relay, r.process)
 		if err != nil {
 			return err
 		}

@@ -46,9 +46,9 @@ func (w *world) startGroup(ctx context.Context) (err error) {
 }
 
 // replicated returns the running brokers that have several processes, by name.
-func (w *world) replicated() map[string]*rig.Group {
-	groups := map[string]*rig.Group{groupName: w.group, pairName: w.pair}
-	maps.DeleteFunc(groups, func(_ string, g *rig.Group) bool { return g == nil })
+func (w *world) replicated() map[string]*rig.BrokerGroup {
+	groups := map[string]*rig.BrokerGroup{groupName: w.group, pairName: w.pair}
+	maps.DeleteFunc(groups, func(_ string, g *rig.BrokerGroup) bool { return g == nil })
 
 	return groups
 }

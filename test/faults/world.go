@@ -43,8 +43,8 @@ const (
 type world struct {
 	dir            string
 	stack          *devstack.Stack
-	group          *rig.Group // the replicated broker; nil if the plan has no fault for it
-	pair           *rig.Group // see pairName
+	group          *rig.BrokerGroup // the replicated broker; nil if the plan has no fault for it
+	pair           *rig.BrokerGroup // see pairName
 	consumers      *consumers.Process
 	consumerGroups []string
 	deployments    []Deployment      // only one event at a time adds to them

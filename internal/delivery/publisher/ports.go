@@ -9,6 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // Ports has everything that a Publisher uses.
@@ -20,7 +21,7 @@ type Ports struct {
 	Courier   *courier.Courier
 	Scheduler *worker.Scheduler
 	Backlogs  *worker.Backlogs
-	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
+	Memory    *quota.Pool  // for the bodies that are read from the database; nil: no limit
 	Budget    *budget.Time // for upkeep
 	Topics    []Topic
 	// LastRequest returns when this process last got a request.

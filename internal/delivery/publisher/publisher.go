@@ -19,6 +19,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // Publisher sends the messages that were published in SQL, with txsvc.publish. Its
@@ -38,7 +39,7 @@ type Publisher struct {
 	availability *courier.Availability
 	scheduler    *worker.Scheduler
 	backlogs     *worker.Backlogs
-	memory       *budget.Pool
+	memory       *quota.Pool
 	budget       *budget.Time
 	lastRequest  func() time.Time
 	wake         func(txn.Waiting)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
@@ -213,14 +213,14 @@ func TestFailingBatchShrinks(t *testing.T) {
 func TestBacklogsAlternate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &table{size: 1_000_000, distance: 100 * time.Millisecond}
-		memory := budget.New(budget.Backlogs)
+		memory := quota.New(quota.Backlogs)
 		publishing(t, d, 60, 20, func(p *Ports) {
 			p.Memory = memory
 		})
 
 		time.Sleep(5 * time.Second)
 		got := d.waiting()
-		want := budget.Backlogs - 2*txn.PublishedBytes
+		want := quota.Backlogs - 2*txn.PublishedBytes
 		if got > 0 || d.maxSending > want || memory.Held() > 0 {
 			t.Errorf("got %d topics left, %d bytes at a time and %d still held, want none, at most %d and none",
 				got, d.maxSending, memory.Held(), want)
@@ -234,7 +234,7 @@ func TestBacklogsWaitSideBySide(t *testing.T) {
 	for _, far := range []int{1, 3, 20} {
 		synctest.Test(t, func(t *testing.T) {
 			d := &table{size: 200, distance: 100 * time.Millisecond}
-			publishing(t, d, 1+far, 8000, func(p *Ports) { p.Memory = budget.New(budget.Backlogs) })
+			publishing(t, d, 1+far, 8000, func(p *Ports) { p.Memory = quota.New(quota.Backlogs) })
 
 			time.Sleep(500 * time.Millisecond)
 			if got := d.waiting(); got != far {

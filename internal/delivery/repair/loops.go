@@ -13,8 +13,8 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
-	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // WatchPorts has everything that a Watch uses.
@@ -25,7 +25,7 @@ type WatchPorts struct {
 	Evidence  Evidence
 	Courier   *courier.Courier
 	Scheduler *worker.Scheduler
-	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
+	Memory    *quota.Pool // for the bodies that are read from the database; nil: no limit
 
 	// Behind a proxy, these replace Logs and Consumers.
 	Proxy    Proxy

@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 const (
@@ -50,7 +50,7 @@ type Watch struct {
 	store     Store
 	evidence  Evidence
 	scheduler *worker.Scheduler
-	memory    *budget.Pool
+	memory    *quota.Pool
 	courier   *courier.Courier
 	holds     *courier.Holds
 	wake      func()

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 const (
@@ -16,7 +16,7 @@ const (
 	backlogSlots = 2
 
 	// backlogMemory leaves room for messages that are in no backlog.
-	backlogMemory = budget.Backlogs - 2*txn.ClaimBytes
+	backlogMemory = quota.Backlogs - 2*txn.ClaimBytes
 	// messageOverhead is about the memory of a message without its body, in bytes.
 	messageOverhead = 1 << 10
 	// MaxBacklogStep is the largest number of messages in one step of a backlog.
@@ -47,7 +47,7 @@ const (
 type Backlogs struct {
 	areRequestsQueueing func() bool
 	timing              txn.Timing
-	memory              *budget.Pool
+	memory              *quota.Pool
 
 	// A step that waits for memory holds a slot for reading. So the steps that are
 	// about to free memory have slots of their own.
@@ -66,7 +66,7 @@ func NewBacklogs(areRequestsQueueing func() bool, timing txn.Timing) *Backlogs {
 	return &Backlogs{
 		areRequestsQueueing: areRequestsQueueing,
 		timing:              timing,
-		memory:              budget.New(backlogMemory),
+		memory:              quota.New(backlogMemory),
 		reading:             make(chan struct{}, backlogSlots),
 		storing:             make(chan struct{}, backlogSlots),
 	}
@@ -137,7 +137,7 @@ func (b *Backlogs) record(sent int, worked time.Duration) {
 // Permit stands for a step without a backlog, and has no limits.
 type Permit struct {
 	backlogs   *Backlogs
-	memory     *budget.Share
+	memory     *quota.Share
 	holdsSlot  bool
 	admittedAt time.Time
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // ClaimLimit is the largest number of rows in one claim.
@@ -19,7 +19,7 @@ const ClaimLimit = 1000
 // finish the rows. The database may commit a cancelled claim, and its rows would
 // then wait for their leases to end, as after a crash.
 func Claim(
-	ctx context.Context, memory *budget.Share, query func(context.Context) ([]txn.Claim, error),
+	ctx context.Context, memory *quota.Share, query func(context.Context) ([]txn.Claim, error),
 ) ([]txn.Claim, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

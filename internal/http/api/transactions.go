@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/http/input"
 	"github.com/txsvc/txsvc/internal/http/reply"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // Submit answers a POST of a transaction. pathKind is the kind whose path was used;
@@ -105,7 +105,7 @@ func refusalOfUnread(readErr, refusal error) error {
 // readRequest reads a transaction request. With atPath, the request's path
 // stands for its kind. fromHeader says that the id is in the header Idempotency-Key.
 func (h *Handlers) readRequest(
-	w http.ResponseWriter, r *http.Request, share *budget.Share, atPath bool,
+	w http.ResponseWriter, r *http.Request, share *quota.Share, atPath bool,
 ) (request txn.Request, fromHeader bool, err error) {
 	data, err := h.Bodies.Read(w, r, share)
 	if err != nil {
@@ -307,7 +307,7 @@ const furtherMessageSize = 512
 
 // reserve reserves memory for a part of a request or an answer that is larger than
 // usual.
-func reserve(share *budget.Share, bytes int) error {
+func reserve(share *quota.Share, bytes int) error {
 	if bytes > txn.DefaultResultLimit && !share.Grow(bytes) {
 		return txn.ErrNoMemory
 	}

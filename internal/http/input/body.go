@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/http/reply"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // MaxBody is the size of the largest request body, in bytes. It has room for
@@ -31,13 +31,13 @@ const initialBufferSize = 64 << 10
 // bytes of each body do not count, and neither do answers of the usual size,
 // because the number of requests limits them.
 type Bodies struct {
-	*budget.Pool
+	*quota.Pool
 	Timeout time.Duration // how long a body may take to arrive
 }
 
 // ShareOf returns an empty share for the request. It counts towards the tenant
 // of the request's key, or towards the key if that has no tenant.
-func (b *Bodies) ShareOf(r *http.Request) *budget.Share {
+func (b *Bodies) ShareOf(r *http.Request) *quota.Share {
 	who := access.Of(r.Context())
 	if tenant := who.OwnTenant(); tenant != "" {
 		return b.ShareFor(tenant + "/")
@@ -52,7 +52,7 @@ func RegisterMetrics(reg prometheus.Registerer, b *Bodies) {
 		Name: "txsvc_bodies_bytes_limit",
 		Help: "Limit of txsvc_bodies_bytes. Beyond it, requests are refused as overloaded.",
 	})
-	limit.Set(budget.Requests)
+	limit.Set(quota.Requests)
 
 	held := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "txsvc_bodies_bytes",
@@ -84,7 +84,7 @@ func (b *Bodies) WithBody(h BodyHandler) reply.Handler {
 // Read returns the body of a JSON request, and decompresses it if
 // necessary. Its memory is not reused, because the payload is a part of it and
 // may outlive the request.
-func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, share *budget.Share) ([]byte, error) {
+func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, share *quota.Share) ([]byte, error) {
 	if err := checkMediaType(r.Header); err != nil {
 		return nil, err
 	}
@@ -185,7 +185,7 @@ func invalidBody(message string, cause error) error {
 
 // readAll is like io.ReadAll, but reserves memory beyond initialBufferSize in share.
 // length is the expected length, or negative if it is not known.
-func readAll(body io.Reader, length int64, share *budget.Share) ([]byte, error) {
+func readAll(body io.Reader, length int64, share *quota.Share) ([]byte, error) {
 	if length < 0 || length > initialBufferSize {
 		length = initialBufferSize
 	}

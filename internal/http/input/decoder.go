@@ -10,7 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/http/reply"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
@@ -26,7 +26,7 @@ type Decoder struct {
 // complete, which may be nil, to check the request as a whole. Errors are
 // *txn.Error with CodeInvalidRequest.
 func (d *Decoder) Decode(data []byte, read func() error, complete func()) error {
-	defer budget.WaitToParse(data).Free()
+	defer quota.WaitToParse(data).Free()
 
 	d.JSON = strictjson.Open(data)
 	defer d.JSON.Close()

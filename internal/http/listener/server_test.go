@@ -38,7 +38,7 @@ func TestServerIsBounded(t *testing.T) {
 	s := listener.NewServer(http.NotFoundHandler(), listener.Transport{}, slog.New(slog.DiscardHandler), timing,
 		[]*txn.Kind{kind})
 
-	longest := timing.Budget(kind).Total()
+	longest := timing.Stages(kind).Total()
 	allSet := s.ReadHeaderTimeout > 0 && s.IdleTimeout > 0 && s.MaxHeaderBytes > 0
 	longEnough := s.ReadTimeout > longest && s.WriteTimeout > longest
 	if !allSet || !longEnough {

@@ -28,8 +28,8 @@ type dueMessage struct {
 	Ordered   bool
 }
 
-// batch has the next due messages of a topic that fit into one transaction.
-type batch struct {
+// dueBatch has the next due messages of a topic that fit into one transaction.
+type dueBatch struct {
 	topic   string
 	ids     []string
 	numbers []int64 // the column seq of each message
@@ -48,8 +48,8 @@ type batch struct {
 
 // newBatch takes the first of a topic's due messages. The batches of one
 // transaction share the limits; sharers is their number.
-func newBatch(due []dueMessage, busyKeys map[int64]bool, sharers int) *batch {
-	b := &batch{topic: due[0].Topic, keys: make(map[int64]bool), ordered: due[0].Ordered}
+func newBatch(due []dueMessage, busyKeys map[int64]bool, sharers int) *dueBatch {
+	b := &dueBatch{topic: due[0].Topic, keys: make(map[int64]bool), ordered: due[0].Ordered}
 	size := 0
 	for _, m := range due {
 		var lock int64
@@ -93,13 +93,13 @@ func queueSettings(queries *pgx.Batch) {
 }
 
 // args returns the arguments of the macro release.
-func (b *batch) args() stmt.Args {
+func (b *dueBatch) args() stmt.Args {
 	return stmt.Args{"topic": b.topic, "ordered": b.ordered, "ids": b.ids, "locks": b.locks, "numbers": b.numbers}
 }
 
 // only returns a batch with the messages of one key.
-func (b *batch) only(keyLock int64) *batch {
-	part := &batch{topic: b.topic, ordered: b.ordered}
+func (b *dueBatch) only(keyLock int64) *dueBatch {
+	part := &dueBatch{topic: b.topic, ordered: b.ordered}
 	for i, lock := range b.locks {
 		if lock == keyLock {
 			part.ids = append(part.ids, b.ids[i])

@@ -87,7 +87,7 @@ func (p *pass) extend(throttle time.Duration) {
 }
 
 // advance moves the position behind a batch.
-func (p *pass) advance(b *batch) {
+func (p *pass) advance(b *dueBatch) {
 	for _, keyLock := range b.busy {
 		p.busyKeys[keyLock] = true
 	}

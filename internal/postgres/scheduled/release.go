@@ -113,7 +113,7 @@ func (r *Releaser) releaseBatches(ctx context.Context, topics []string, limit in
 }
 
 // readBatches returns a batch for each of the topics that has due messages.
-func (r *Releaser) readBatches(ctx context.Context, topics []string, limit int) ([]*batch, error) {
+func (r *Releaser) readBatches(ctx context.Context, topics []string, limit int) ([]*dueBatch, error) {
 	times, seqs := r.positions(topics)
 	found, err := postgres.CollectFixed(ctx, r.db, pgx.RowToStructByPos[dueMessage], selectDue,
 		stmt.Args{"topics": topics, "times": times, "seqs": seqs, "limit": limit})
@@ -126,7 +126,7 @@ func (r *Releaser) readBatches(ctx context.Context, topics []string, limit int) 
 		byTopic[m.Topic] = append(byTopic[m.Topic], m)
 	}
 
-	var batches []*batch
+	var batches []*dueBatch
 	for topic, due := range byTopic {
 		slices.SortFunc(due, func(a, b dueMessage) int {
 			return cmp.Or(a.DeliverAt.Compare(b.DeliverAt), cmp.Compare(a.Seq, b.Seq))
@@ -147,7 +147,7 @@ func (r *Releaser) readBatches(ctx context.Context, topics []string, limit int) 
 
 // release publishes the messages whose keys are free, and sets the result of each
 // batch.
-func (r *Releaser) release(ctx context.Context, batches []*batch) error {
+func (r *Releaser) release(ctx context.Context, batches []*dueBatch) error {
 	queries := &pgx.Batch{}
 	queueSettings(queries)
 	settings := queries.Len()

@@ -43,7 +43,7 @@ func newLockWaiter(db *postgres.DB) *lockWaiter {
 
 // offer starts waits for some of the busy keys. The batch must have the first due
 // messages of these keys.
-func (w *lockWaiter) offer(ctx context.Context, b *batch, busy []int64) {
+func (w *lockWaiter) offer(ctx context.Context, b *dueBatch, busy []int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -72,7 +72,7 @@ func (w *lockWaiter) offer(ctx context.Context, b *batch, busy []int64) {
 
 // wait publishes the messages of one key. It reports no error, because the passes
 // keep trying the same messages.
-func (w *lockWaiter) wait(ctx context.Context, b *batch, timeout time.Duration) {
+func (w *lockWaiter) wait(ctx context.Context, b *dueBatch, timeout time.Duration) {
 	released, err := w.lockAndRelease(ctx, b, timeout)
 
 	w.mu.Lock()
@@ -91,7 +91,7 @@ func (w *lockWaiter) wait(ctx context.Context, b *batch, timeout time.Duration) 
 
 const setTimeouts = `SELECT set_config('lock_timeout', $1, true), set_config('statement_timeout', $2, true)`
 
-func (w *lockWaiter) lockAndRelease(ctx context.Context, b *batch, timeout time.Duration) (released int, err error) {
+func (w *lockWaiter) lockAndRelease(ctx context.Context, b *dueBatch, timeout time.Duration) (released int, err error) {
 	limit := timeout + w.db.Timing().StatementTimeout
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

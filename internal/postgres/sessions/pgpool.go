@@ -42,15 +42,15 @@ func isRelayed(conn *pgconn.PgConn, clientPort string) bool {
 // refuseStaleReads returns an error if Pgpool-II may answer the connection's reads
 // with old data. Each other relay is asked only once, because the question leaves an
 // error in the server's log. clientHost is the address at which the server sees it.
-func (g *guard) refuseStaleReads(ctx context.Context, conn *pgconn.PgConn, clientHost string) error {
+func (f *filter) refuseStaleReads(ctx context.Context, conn *pgconn.PgConn, clientHost string) error {
 	relay := conn.Conn().RemoteAddr().String() + " " + clientHost
-	if _, isKnown := g.otherRelays.Load(relay); isKnown {
+	if _, isKnown := f.otherRelays.Load(relay); isKnown {
 		return nil
 	}
 
 	_, err := conn.Exec(ctx, askForPgpool).ReadAll()
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "42704" { // no such setting
-		g.otherRelays.Store(relay, true)
+		f.otherRelays.Store(relay, true)
 		return nil
 	}
 	if err != nil {

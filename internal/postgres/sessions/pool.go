@@ -30,21 +30,21 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	}
 	config.ConnConfig.OnNotice = noticeHandler(log)
 
-	guard := &guard{url: url, probing: make(chan struct{}, 1), standing: standing{log: log}}
-	guard.install(config)
+	filter := &filter{url: url, probing: make(chan struct{}, 1), standing: standing{log: log}}
+	filter.install(config)
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, err
 	}
-	guard.watch(pool)
+	filter.watch(pool)
 
 	return &Pool{
 		Pool:     pool,
 		size:     config.MaxConns,
-		guard:    guard,
-		limit:    &guard.limit,
-		standing: &guard.standing,
-		logins:   &guard.logins,
+		filter:   filter,
+		limit:    &filter.limit,
+		standing: &filter.standing,
+		logins:   &filter.logins,
 	}, nil
 }
 

@@ -36,15 +36,15 @@ const textStatementMode = "the connection pooler gives each statement another se
 	"the service needs pool_mode = transaction (or session)"
 
 // detectPooler finds out once whether there is a pooler in front of the server.
-func (g *guard) detectPooler(ctx context.Context, config *pgx.ConnConfig) (way, error) {
+func (f *filter) detectPooler(ctx context.Context, config *pgx.ConnConfig) (way, error) {
 	select {
-	case g.probing <- struct{}{}:
-		defer func() { <-g.probing }()
+	case f.probing <- struct{}{}:
+		defer func() { <-f.probing }()
 	case <-ctx.Done():
 		return wayUnknown, ctx.Err()
 	}
 
-	if known := g.knownWay(); known != wayUnknown {
+	if known := f.knownWay(); known != wayUnknown {
 		return known, nil
 	}
 
@@ -69,16 +69,16 @@ func (g *guard) detectPooler(ctx context.Context, config *pgx.ConnConfig) (way, 
 		}
 	}
 
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.way = found
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.way = found
 	return found, nil
 }
 
-func (g *guard) knownWay() way {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.way
+func (f *filter) knownWay() way {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.way
 }
 
 // runsInOtherSession reports whether statements run in another session than the one

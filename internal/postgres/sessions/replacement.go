@@ -28,7 +28,7 @@ type Replacement struct {
 }
 
 // IsPooled reports whether the pool has found a connection pooler.
-func (p *Pool) IsPooled() bool { return p.guard.knownWay() == wayPooled }
+func (p *Pool) IsPooled() bool { return p.filter.knownWay() == wayPooled }
 
 // NewReplacement returns the Replacement of all current sessions.
 func (p *Pool) NewReplacement(ctx context.Context) (*Replacement, error) {

@@ -19,7 +19,7 @@ import (
 type Pool struct {
 	*pgxpool.Pool
 	size     int32
-	guard    *guard
+	filter   *filter
 	limit    *limit
 	standing *standing
 	logins   *logins

@@ -28,7 +28,7 @@ type Client struct {
 	health      *health.Board
 	loops       sync.WaitGroup
 	stop        context.CancelFunc
-	inflight    flight.Group[struct{}] // merges concurrent route queries for one topic
+	inflight    flight.Calls[struct{}] // merges concurrent route queries for one topic
 	oneWaySlots chan struct{}          // has an element for each one-way message under way
 	receipts    receiptBook
 

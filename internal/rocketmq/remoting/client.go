@@ -103,7 +103,7 @@ type Client struct {
 	masters          []string // their names and addresses at the last refresh; only refreshLoop uses it
 	mastersChangedAt time.Time
 
-	fetching flight.Group[*Route]
+	fetching flight.Calls[*Route]
 	routes   sync.Map                         // of *Route, by topic
 	refused  sync.Map                         // the topics whose routes a broker has contradicted since their refresh
 	links    atomic.Pointer[map[string]*link] // by broker name; copy-on-write

@@ -50,7 +50,7 @@ type conn struct {
 
 	mu      sync.Mutex
 	wake    sync.Cond // wakes the writer when queue or err changes
-	queue   batch
+	queue   frameBatch
 	encoder fieldWriter
 	pending map[int32]*call
 	opaque  int32
@@ -336,7 +336,7 @@ func (c *conn) fail(cause error) {
 	c.err = cause
 	pending := c.pending
 	c.pending = nil
-	c.queue = batch{}
+	c.queue = frameBatch{}
 	c.mu.Unlock()
 
 	c.wake.Broadcast()

@@ -413,7 +413,7 @@ func TestUnknownRequestsAreRefused(t *testing.T) {
 // was sent is sent completely.
 func TestBatchKeepsFramesWhole(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var b batch
+		var b frameBatch
 		bodies := map[int32]string{}
 		var w fieldWriter
 		for i := range int32(rapid.IntRange(1, 8).Draw(t, "frames")) {

@@ -12,8 +12,8 @@ import (
 // its next batch, in bytes.
 const maxSpareBytes = 1 << 20
 
-// batch is a sequence of whole frames that are written together.
-type batch struct {
+// frameBatch is a sequence of whole frames that are written together.
+type frameBatch struct {
 	buf          []byte
 	frames       []queuedFrame
 	withDeadline int  // the number of frames with a writeBefore
@@ -31,7 +31,7 @@ type queuedFrame struct {
 
 // add encodes a request as a frame at the end of the batch. w writes directly
 // into the batch's buffer.
-func (b *batch) add(w *fieldWriter, req *request, f queuedFrame) error {
+func (b *frameBatch) add(w *fieldWriter, req *request, f queuedFrame) error {
 	w.buf = b.buf
 	err := appendFrame(w, f.opaque, req)
 	b.buf = w.buf
@@ -51,7 +51,7 @@ func (b *batch) add(w *fieldWriter, req *request, f queuedFrame) error {
 
 // filter keeps the frames for which retain returns true, and removes the bytes
 // of the others.
-func (b *batch) filter(retain func(f *queuedFrame) bool) {
+func (b *frameBatch) filter(retain func(f *queuedFrame) bool) {
 	kept := b.frames[:0]
 	size := 0
 	start := 0
@@ -72,7 +72,7 @@ func (b *batch) filter(retain func(f *queuedFrame) bool) {
 }
 
 // consume removes the first n bytes, after they have been written.
-func (b *batch) consume(n int) {
+func (b *frameBatch) consume(n int) {
 	whole := 0
 	done := 0
 	for whole < len(b.frames) && b.frames[whole].end <= n {
@@ -97,7 +97,7 @@ func (b *batch) consume(n int) {
 
 // deadline returns the earliest writeBefore of all frames, or limit if that is
 // earlier.
-func (b *batch) deadline(limit time.Time) time.Time {
+func (b *frameBatch) deadline(limit time.Time) time.Time {
 	if b.withDeadline == 0 {
 		return limit
 	}
@@ -111,16 +111,16 @@ func (b *batch) deadline(limit time.Time) time.Time {
 }
 
 func (c *conn) writeLoop() {
-	var spare batch
+	var spare frameBatch
 	for {
 		b, ok := c.nextBatch(spare)
 		if !ok {
 			return
 		}
 
-		spare = batch{buf: b.buf[:0], frames: b.frames[:0]}
+		spare = frameBatch{buf: b.buf[:0], frames: b.frames[:0]}
 		if cap(spare.buf) > maxSpareBytes {
-			spare = batch{}
+			spare = frameBatch{}
 		}
 
 		if err := c.write(&b); err != nil {
@@ -133,7 +133,7 @@ func (c *conn) writeLoop() {
 
 // nextBatch waits for frames, and takes all of them. From now on, their
 // requests count as sent.
-func (c *conn) nextBatch(spare batch) (b batch, ok bool) {
+func (c *conn) nextBatch(spare frameBatch) (b frameBatch, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -147,7 +147,7 @@ func (c *conn) nextBatch(spare batch) (b batch, ok bool) {
 	runtime.Gosched()
 	c.mu.Lock()
 	if c.err != nil {
-		return batch{}, false
+		return frameBatch{}, false
 	}
 
 	b = c.queue
@@ -177,7 +177,7 @@ func (c *conn) nextBatch(spare batch) (b batch, ok bool) {
 // write writes the batch. While the socket accepts no bytes, it removes frames
 // whose writeBefore passes. After an error, b has the frames that were not
 // written completely.
-func (c *conn) write(b *batch) error {
+func (c *conn) write(b *frameBatch) error {
 	limit := time.Now().Add(c.opts.writeTimeout)
 	for {
 		if err := c.dropLate(b); err != nil || len(b.frames) == 0 {
@@ -205,7 +205,7 @@ func (c *conn) write(b *batch) error {
 // dropLate removes the frames whose writeBefore has passed. If such a frame is
 // partly written, dropLate returns an error, because only closing the
 // connection can stop the rest of it.
-func (c *conn) dropLate(b *batch) error {
+func (c *conn) dropLate(b *frameBatch) error {
 	if b.withDeadline == 0 {
 		return nil
 	}
@@ -238,7 +238,7 @@ func (c *conn) dropLate(b *batch) error {
 // failUnwritten ends the calls of all frames of which no byte was written. The
 // call of a partly written frame stays pending, because its request may have
 // been sent.
-func (c *conn) failUnwritten(b *batch, cause error) {
+func (c *conn) failUnwritten(b *frameBatch, cause error) {
 	frames := b.frames
 	if b.partial {
 		frames = frames[1:]

@@ -18,10 +18,10 @@
 //
 // # No orphans
 //
-// Every child has a guard: a small shell process that reads from a pipe. Only
+// Every child has a watchdog: a small shell process that reads from a pipe. Only
 // this process has the other end of the pipe. When this process ends, even by
-// SIGKILL, the pipe closes. The guard then ends the child, first by an orderly
-// signal and later by SIGKILL. A child starts only after its guard is ready.
+// SIGKILL, the pipe closes. The watchdog then ends the child, first by an orderly
+// signal and later by SIGKILL. A child starts only after its watchdog is ready.
 // Children run in sessions of their own, so that Ctrl-C in a terminal reaches
 // only this process.
 package devstack

@@ -46,7 +46,7 @@ type Spec struct {
 // concurrently.
 type Process struct {
 	spec   Spec
-	lock   *os.File // the guard keeps it locked as long as the child may live
+	lock   *os.File // the watchdog keeps it locked as long as the child may live
 	logger *slog.Logger
 
 	mu  sync.Mutex
@@ -56,7 +56,7 @@ type Process struct {
 // running is a process from one start to its end.
 type running struct {
 	cmd       *exec.Cmd
-	guard     *guard
+	watchdog  *watchdog
 	logOffset int64 // where its output begins in the log file
 	// The process was ready, and nobody has asked it to end, so its end will be
 	// logged; guarded by Process.mu.
@@ -116,10 +116,10 @@ func (p *Process) launch() (*running, error) {
 	return r, nil
 }
 
-// reap waits for the end of the child, and then dismisses its guard.
+// reap waits for the end of the child, and then dismisses its watchdog.
 func (p *Process) reap(r *running) {
 	_ = r.cmd.Wait() // ProcessState has the result
-	r.guard.dismiss()
+	r.watchdog.dismiss()
 
 	p.mu.Lock()
 	unexpected := r.watched

@@ -11,8 +11,8 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 
-// The guard uses SIGKILL if a child ignores all signals that it can ignore.
-func TestGuardKillsAStubbornChild(t *testing.T) {
+// The watchdog uses SIGKILL if a child ignores all signals that it can ignore.
+func TestWatchdogKillsAStubbornChild(t *testing.T) {
 	t.Parallel()
 
 	p := setupProcess(t, "trap '' TERM QUIT; echo ready; while :; do sleep 0.05; done", slog.New(slog.DiscardHandler))
@@ -21,10 +21,10 @@ func TestGuardKillsAStubbornChild(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if err := p.run.guard.pipe.Close(); err != nil { // the guard sees the same when this process dies
+	if err := p.run.watchdog.pipe.Close(); err != nil { // the watchdog sees the same when this process dies
 		t.Fatal(err)
 	}
 
-	// The guard counts 120 runs of sleep, and each starts late on a busy machine.
+	// The watchdog counts 120 runs of sleep, and each starts late on a busy machine.
 	await.True(t, 30*time.Second, "the end of the child", func() bool { return p.PID() == 0 })
 }

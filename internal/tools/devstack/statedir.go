@@ -15,14 +15,14 @@ import (
 )
 
 // leftoversTimeout is how long a start waits for processes of an earlier run that
-// was killed. Their guards need at most 12 s to end them.
+// was killed. Their watchdogs need at most 12 s to end them.
 const leftoversTimeout = 30 * time.Second
 
 // stateDir is Options.Dir. Only one run at a time can lock it.
 type stateDir struct {
 	path     string
 	run      *os.File // locked by the run itself
-	children *os.File // the run and all guards share this lock
+	children *os.File // the run and all watchdogs share this lock
 }
 
 // openStateDir creates and locks the directory. It waits for processes that a
@@ -81,8 +81,8 @@ func (d *stateDir) writePID() error {
 }
 
 // awaitLeftovers first takes the children's lock exclusively, which proves that
-// no guard of an earlier run is left. Then it shares the lock with the new
-// guards.
+// no watchdog of an earlier run is left. Then it shares the lock with the new
+// watchdogs.
 func (d *stateDir) awaitLeftovers(ctx context.Context, progress func(string)) error {
 	f, err := os.OpenFile(filepath.Join(d.path, "children.lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

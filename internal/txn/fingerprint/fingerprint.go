@@ -11,7 +11,7 @@ import (
 	"strconv"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // Equal reports whether the fingerprints are equal. A nil fingerprint equals none.
@@ -58,7 +58,7 @@ func For(r *txn.Request, kind *txn.Kind, t *txn.Transaction) txn.Fingerprint {
 const usualSize = 1 << 10
 
 func hashWithTag(r *txn.Request, tag string) txn.Fingerprint {
-	defer budget.WaitToParse(r.Payload, r.SelectorArg, r.LocalArg).Free()
+	defer quota.WaitToParse(r.Payload, r.SelectorArg, r.LocalArg).Free()
 
 	b := make([]byte, 0, usualSize) // a constant size stays on the stack
 	b = slices.Grow(b, len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+usualSize/2)
@@ -111,6 +111,6 @@ func appendField[T string | []byte](b []byte, field T) []byte {
 
 // SameValue reports whether two JSON texts have the same canonical form.
 func SameValue(a, b []byte) bool {
-	defer budget.WaitToParse(a, b).Free()
+	defer quota.WaitToParse(a, b).Free()
 	return bytes.Equal(appendValue(nil, a), appendValue(nil, b))
 }

@@ -36,7 +36,7 @@ func (w *world) submitInBackgroundContext(ctx context.Context, r txn.Request) <-
 
 // TestFollowersShareTheAnswer: requests with the id of a running request
 // (followers) get the answer of that request (the leader), even if the leader
-// uses its whole time budget.
+// uses all the time of its stages.
 func TestFollowersShareTheAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -49,7 +49,7 @@ func TestFollowersShareTheAnswer(t *testing.T) {
 		follower := w.submitInBackground(newRequest("plain", "tx-1"))
 		stranger := w.submitInBackground(other)
 
-		time.Sleep(w.budget("plain").Total())
+		time.Sleep(w.stages("plain").Total())
 		close(release)
 		first := <-leader
 		second := <-follower
@@ -80,7 +80,7 @@ func TestFollowersGiveUpAfterTheirLeader(t *testing.T) {
 		if e, _ := errors.AsType[*txn.Error](follower.err); e.RetryAfter == 0 {
 			t.Error("it is not told when to try again")
 		}
-		if want := w.budget("ordered").Total() + txn.FollowSlack - time.Second; follower.took != want {
+		if want := w.stages("ordered").Total() + txn.FollowSlack - time.Second; follower.took != want {
 			t.Errorf("it followed for %s, want %s", follower.took, want)
 		}
 

@@ -17,7 +17,7 @@ import (
 )
 
 // This file has the stages of a request, from top to bottom: validate, key lock,
-// route, half, local, finish. Budget sets their deadlines. replay.go says when a
+// route, half, local, finish. txn.Stages sets their deadlines. replay.go says when a
 // repeated request leaves these stages.
 
 // Submit runs one transaction. It returns when the outcome is known, or with
@@ -44,7 +44,7 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 	request.Fingerprint = fingerprint.Of(&r, kind) // without defaults, which change with the configuration
 	request.arrivedAt = time.Now()
 
-	pass, err := s.gate.Enter(ctx, known.gateGroup)
+	pass, err := s.gate.Enter(ctx, known.gateClass)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 	defer s.metrics.InFlight.Dec()
 
 	start := time.Now()
-	request.deadlines = deadlinesFrom(known.budget, start)
+	request.deadlines = deadlinesFrom(known.stages, start)
 	t, err = s.submitOnce(ctx, request)
 
 	metrics.Observe(request.metrics.Total, start)

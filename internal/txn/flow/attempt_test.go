@@ -382,31 +382,31 @@ func TestNoStageOutlastsItsTime(t *testing.T) {
 	for name, tc := range map[string]struct {
 		kind   string
 		change func(*world)
-		within func(txn.Budget) time.Duration
+		within func(txn.Stages) time.Duration
 		code   txn.Code // "": committed and pending
 	}{
 		"replay": {"handler", func(w *world) {
 			w.find = func(ctx context.Context, _ string) (*txn.Transaction, error) { return nil, hang(ctx) }
-		}, func(b txn.Budget) time.Duration { return b.Replay }, txn.CodeDatabaseUnavailable},
+		}, func(b txn.Stages) time.Duration { return b.Replay }, txn.CodeDatabaseUnavailable},
 		"route": {"plain", func(w *world) {
 			w.route = func(ctx context.Context) (txn.Route, error) {
 				return txn.Route{}, txn.BrokerUnavailable(hang(ctx), "no queue")
 			}
-		}, func(b txn.Budget) time.Duration { return b.Route }, txn.CodeBrokerUnavailable},
+		}, func(b txn.Stages) time.Duration { return b.Route }, txn.CodeBrokerUnavailable},
 		"half without an answer": {"plain", func(w *world) {
 			w.sendHalf = slowHalf(replyLost, false)
-		}, func(b txn.Budget) time.Duration { return b.Half }, txn.CodeBrokerUnavailable},
+		}, func(b txn.Stages) time.Duration { return b.Half }, txn.CodeBrokerUnavailable},
 		"half at a broker that is busy, and slow to say so": {"plain", func(w *world) {
 			w.find = func(context.Context, string) (*txn.Transaction, error) {
-				time.Sleep(w.budget("plain").Replay)
+				time.Sleep(w.stages("plain").Replay)
 				return nil, txn.ErrNotFound
 			}
 			w.route = func(context.Context) (txn.Route, error) {
-				time.Sleep(w.budget("plain").Route)
+				time.Sleep(w.stages("plain").Route)
 				return txn.Route{Queue: testQueue}, nil
 			}
 			w.sendHalf = slowHalf(busy, false)
-		}, func(b txn.Budget) time.Duration { return b.Replay + b.Route + b.Half }, txn.CodeBrokerUnavailable},
+		}, func(b txn.Stages) time.Duration { return b.Replay + b.Route + b.Half }, txn.CodeBrokerUnavailable},
 		"half routed again": {"plain", func(w *world) {
 			w.sendHalf = slowHalf(unsent(txn.ReasonUnreachable), true)
 			n := 0
@@ -414,7 +414,7 @@ func TestNoStageOutlastsItsTime(t *testing.T) {
 				n++
 				return txn.Route{Queue: txn.Queue{Broker: "broker-a", ID: n}}, nil
 			}
-		}, func(b txn.Budget) time.Duration { return b.Replay + b.Route + b.Half }, txn.CodeBrokerUnavailable},
+		}, func(b txn.Stages) time.Duration { return b.Replay + b.Route + b.Half }, txn.CodeBrokerUnavailable},
 		"end": {"ordered", func(w *world) {
 			w.run = late(w)
 			w.awaitHead = func(ctx context.Context) bool { _ = hang(ctx); return true }
@@ -425,11 +425,11 @@ func TestNoStageOutlastsItsTime(t *testing.T) {
 			w.end = func(ctx context.Context, _ txn.Decision, _ time.Time) error {
 				return errors.Join(hang(ctx), replyLost)
 			}
-		}, func(b txn.Budget) time.Duration { return 2500*time.Millisecond + b.End }, ""},
+		}, func(b txn.Stages) time.Duration { return 2500*time.Millisecond + b.End }, ""},
 		"lease": {"ordered", func(w *world) {
 			w.run = late(w)
 			w.renew = func(ctx context.Context, l txn.Lease) (txn.Lease, bool, error) { return l, false, hang(ctx) }
-		}, func(b txn.Budget) time.Duration { return 2500*time.Millisecond + b.End }, ""},
+		}, func(b txn.Stages) time.Duration { return 2500*time.Millisecond + b.End }, ""},
 		"rollback": {"plain", func(w *world) {
 			w.run = func(*txn.Attempt) txn.Outcome {
 				return txn.Outcome{Kind: txn.OutcomeFailed, Err: txn.DatabaseUnavailable(nil, "no")}
@@ -437,7 +437,7 @@ func TestNoStageOutlastsItsTime(t *testing.T) {
 			w.end = func(ctx context.Context, _ txn.Decision, _ time.Time) error {
 				return errors.Join(hang(ctx), replyLost)
 			}
-		}, func(b txn.Budget) time.Duration { return b.End }, txn.CodeDatabaseUnavailable},
+		}, func(b txn.Stages) time.Duration { return b.End }, txn.CodeDatabaseUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -453,7 +453,7 @@ func TestNoStageOutlastsItsTime(t *testing.T) {
 				}
 
 				took := time.Since(began)
-				if limit := tc.within(w.budget(tc.kind)); took > limit {
+				if limit := tc.within(w.stages(tc.kind)); took > limit {
 					t.Errorf("it took %s, want %s at most", took, limit)
 				}
 			})

@@ -16,7 +16,7 @@ type stageDeadlines struct {
 }
 
 // deadlinesFrom returns the deadlines of a request that starts now.
-func deadlinesFrom(b txn.Budget, start time.Time) stageDeadlines {
+func deadlinesFrom(b txn.Stages, start time.Time) stageDeadlines {
 	var deadlines stageDeadlines
 	deadlines.replay = start.Add(b.Replay)
 	deadlines.keyLock = deadlines.replay.Add(b.KeyLock)

@@ -39,7 +39,7 @@ func (s *Service) Decide(
 	}
 
 	ctx = context.WithoutCancel(ctx)
-	deadlines := deadlinesFrom(s.config.Timing.DecisionBudget(), time.Now())
+	deadlines := deadlinesFrom(s.config.Timing.DecisionStages(), time.Now())
 
 	firstIndex := make(map[string]int, len(requests)) // index in requests of the first decision about an id
 	ids := make([]string, 0, len(requests))

@@ -258,7 +258,7 @@ func TestWaitsForDelivery(t *testing.T) {
 		wantAnswer(t, w.service.Decide(t.Context(), txn.Author{By: txn.ByAPI}, true,
 			txn.DecisionRequest{ID: "late", Decision: txn.DecisionCommit})[0], txn.StateCommitted, txn.DeliveryPending)
 		took := time.Since(start)
-		if most := w.timing.DecisionBudget().Total(); took > most || took < txn.DecisionWait {
+		if most := w.timing.DecisionStages().Total(); took > most || took < txn.DecisionWait {
 			t.Errorf("got an answer after %v, want it between %v and %v", took, txn.DecisionWait, most)
 		}
 	})

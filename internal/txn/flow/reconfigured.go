@@ -76,7 +76,7 @@ func (s *Service) replayRefused(ctx context.Context, r txn.Request, refusal erro
 // waits for a running request with that id, which a configuration from before a
 // reload may have accepted.
 func (s *Service) findForRefused(ctx context.Context, id string) (*txn.Transaction, error) {
-	pass, err := s.gate.Enter(ctx, s.refusedGroup)
+	pass, err := s.gate.Enter(ctx, s.refusedClass)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (s *Service) findForRefused(ctx context.Context, id string) (*txn.Transacti
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, s.config.Timing.ReplayBudget())
+	ctx, cancel := context.WithTimeout(ctx, s.config.Timing.ReplayTime())
 	defer cancel()
 
 	return s.findByID(ctx, id, nil)

@@ -62,7 +62,7 @@ func (s *Service) replay(
 // nil when there is none. If the outcome of an earlier request is still unknown,
 // findEarlier waits a moment for it.
 func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transaction, error) {
-	ctx, cancel := withTimeoutBefore(ctx, s.kinds[r.Kind.Name].budget.Replay, r.deadlines.end)
+	ctx, cancel := withTimeoutBefore(ctx, s.kinds[r.Kind.Name].stages.Replay, r.deadlines.end)
 	defer cancel()
 
 	return s.findByID(ctx, r.Request.ID, r.check)

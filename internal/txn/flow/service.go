@@ -48,19 +48,19 @@ type Service struct {
 	log           *slog.Logger
 	gate          *gate.Gate
 	decisionSlots chan struct{} // slots for requests that decide transactions; MaxInFlight of them
-	refusedGroup  *gate.Group   // of the requests in ReplayOr
+	refusedClass  *gate.Class   // of the requests in ReplayOr
 	flights       *Flights
 	lookups       lookups
 	keyLocks      keyLocks
 	background    sync.WaitGroup // attempts and lookups, which can outlast their requests
 }
 
-// kindState is a kind with its time budget and metrics.
+// kindState is a kind with the times of its stages, and its metrics.
 type kindState struct {
 	kind      *txn.Kind
-	budget    txn.Budget
+	stages    txn.Stages
 	metrics   *metrics.KindSeries
-	gateGroup *gate.Group
+	gateClass *gate.Class
 	sizes     *provenSize
 	caution   *caution
 }
@@ -95,13 +95,13 @@ func NewService(
 	}
 	s.halves = Halves{Broker: broker, Queues: routing, Timing: &s.config.Timing, Metrics: metrics, Log: log}
 
-	s.refusedGroup = s.gate.NewGroup()
+	s.refusedClass = s.gate.NewClass()
 	for _, kind := range kinds {
 		s.kinds[kind.Name] = kindState{
 			kind:      kind,
-			budget:    config.Timing.Budget(kind),
+			stages:    config.Timing.Stages(kind),
 			metrics:   metrics.ForKind(kind),
-			gateGroup: s.gate.NewGroup(),
+			gateClass: s.gate.NewClass(),
 			sizes:     new(provenSize),
 			caution:   new(caution),
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // The constants of a Gate. docs/internals/protocol.md#decisions explains its
@@ -24,7 +24,7 @@ const (
 	lowerAboveRatio = 3.0                    // the limit falls when the average ratio is above this
 	maxRatio        = 10.0                   // caps each ratio, so that a few lock waits do not skew the average
 	stepDivisor     = 8                      // each change is an eighth of the limit
-	baselineDrift   = 1.0001                 // growth of Group.baseline per window under load, so that old values fade
+	baselineDrift   = 1.0001                 // growth of Class.baseline per window under load, so that old values fade
 
 	// Stuck requests.
 	sweepInterval   = 20 * time.Millisecond  // between two searches for stuck requests while others wait
@@ -92,12 +92,12 @@ type Gate struct {
 	windowStart time.Time
 	peak        int  // highest number of counted passes
 	hasQueued   bool // a request had to wait
-	groups      []*Group
+	classes     []*Class
 }
 
-// Group is a group of requests that take similar time, so that they can be
+// Class is a class of requests that take similar time, so that they can be
 // compared with one another.
-type Group struct {
+type Class struct {
 	inside   int     // passes that have not left
 	baseline float64 // seconds that a request takes without load; 0: not known
 	recent   float64 // recent average in seconds
@@ -110,11 +110,11 @@ type Group struct {
 // Pass is a request that a Gate has let in.
 type Pass struct {
 	gate     *Gate
-	group    *Group
+	class    *Class
 	begin    time.Time
-	usual    time.Duration // Group.recent at the admission
+	usual    time.Duration // Class.recent at the admission
 	index    int           // in Gate.counted; -1: not counted
-	excluded bool          // the request waited for something other than capacity, so it is left out of Group.ratios
+	excluded bool          // the request waited for something other than capacity, so it is left out of Class.ratios
 	decided  chan struct{} // closed when a waiting request is admitted or refused
 	err      error         // why the request was refused
 }
@@ -130,11 +130,11 @@ func New(config Config, metrics *metrics.Gate) *Gate {
 	return g
 }
 
-// NewGroup returns a new group of comparable requests. It must be called before the
+// NewClass returns a new class of comparable requests. It must be called before the
 // first Enter.
-func (g *Gate) NewGroup() *Group {
-	s := &Group{}
-	g.groups = append(g.groups, s)
+func (g *Gate) NewClass() *Class {
+	s := &Class{}
+	g.classes = append(g.classes, s)
 	return s
 }
 
@@ -151,13 +151,13 @@ func (g *Gate) Refusal() error {
 // Enter returns when the request is admitted; the caller must then call Leave.
 // Errors are *Error with CodeOverloaded, or with CodeConflict when ctx has
 // ended.
-func (g *Gate) Enter(ctx context.Context, group *Group) (*Pass, error) {
+func (g *Gate) Enter(ctx context.Context, class *Class) (*Pass, error) {
 	g.mu.Lock()
-	p := &Pass{gate: g, group: group, begin: time.Now(), index: -1}
+	p := &Pass{gate: g, class: class, begin: time.Now(), index: -1}
 	g.lastArrival = p.begin
 
 	err := g.refusal(p.begin)
-	if err == nil && g.isCrowdedBy(group) {
+	if err == nil && g.isCrowdedBy(class) {
 		err = g.refuse(g.metrics.Full, p.begin)
 	}
 	if err != nil {
@@ -196,12 +196,12 @@ func (g *Gate) Enter(ctx context.Context, group *Group) (*Pass, error) {
 	return p, nil
 }
 
-// isCrowdedBy reports whether the group would take the last slots from the others.
-func (g *Gate) isCrowdedBy(group *Group) bool {
+// isCrowdedBy reports whether the class would take the last slots from the others.
+func (g *Gate) isCrowdedBy(class *Class) bool {
 	const minShared = 64 // a smaller limit is exact
-	shared := len(g.groups) > 1 && g.config.MaxInFlight >= minShared
+	shared := len(g.classes) > 1 && g.config.MaxInFlight >= minShared
 
-	return shared && !budget.IsFair(group.inside, g.config.MaxInFlight-g.inside, g.config.MaxInFlight)
+	return shared && !quota.IsFair(class.inside, g.config.MaxInFlight-g.inside, g.config.MaxInFlight)
 }
 
 // LastArrival returns when the last request arrived.
@@ -315,9 +315,9 @@ func (g *Gate) refuse(reason metrics.Counter, now time.Time) error {
 
 func (g *Gate) admit(p *Pass) {
 	p.begin = time.Now()
-	p.usual = time.Duration(p.group.recent * float64(time.Second))
+	p.usual = time.Duration(p.class.recent * float64(time.Second))
 	g.inside++
-	p.group.inside++
+	p.class.inside++
 	g.count(p)
 
 	if p.decided != nil {
@@ -357,12 +357,12 @@ func (g *Gate) admitWaiting() {
 	g.metrics.Waiting.Set(float64(len(g.waiting)))
 }
 
-// UsualTime returns how long the requests of the pass's group have taken lately, or
+// UsualTime returns how long the requests of the pass's class have taken lately, or
 // 0 if that is not known.
 func (p *Pass) UsualTime() time.Duration { return p.usual }
 
 // Leave ends a pass. measure says whether the request did all the work that is
-// usual for its group, so that its time can be compared.
+// usual for its class, so that its time can be compared.
 func (p *Pass) Leave(measure bool) {
 	g := p.gate
 	now := time.Now()
@@ -371,13 +371,13 @@ func (p *Pass) Leave(measure bool) {
 	defer g.mu.Unlock()
 
 	g.inside--
-	p.group.inside--
+	p.class.inside--
 	if p.index >= 0 {
 		g.uncount(p)
 	}
 
 	if measure {
-		p.group.measure(now.Sub(p.begin).Seconds(), p.excluded)
+		p.class.measure(now.Sub(p.begin).Seconds(), p.excluded)
 	}
 	g.adjust(now)
 	g.admitWaiting()
@@ -413,15 +413,15 @@ func (p *Pass) Resume() {
 	p.gate.count(p)
 }
 
-func (s *Group) measure(took float64, excluded bool) {
-	s.sum += took
-	s.samples++
+func (c *Class) measure(took float64, excluded bool) {
+	c.sum += took
+	c.samples++
 
-	if excluded || s.baseline == 0 {
-		s.excluded++
+	if excluded || c.baseline == 0 {
+		c.excluded++
 		return
 	}
-	s.ratios += min(took/s.baseline, maxRatio)
+	c.ratios += min(took/c.baseline, maxRatio)
 }
 
 // adjust ends a window that has lasted long enough, and changes the limit by
@@ -434,7 +434,7 @@ func (g *Gate) adjust(now time.Time) {
 	samples := 0
 	measured := 0
 	ratios := 0.0
-	for _, s := range g.groups {
+	for _, s := range g.classes {
 		samples += s.samples
 		measured += s.samples - s.excluded
 		ratios += s.ratios
@@ -453,7 +453,7 @@ func (g *Gate) adjust(now time.Time) {
 	g.metrics.Limit.Set(float64(int(g.limit)))
 
 	calm := !g.hasQueued && 2*g.peak <= int(g.limit)
-	for _, s := range g.groups {
+	for _, s := range g.classes {
 		s.updateAverages(calm)
 	}
 
@@ -465,27 +465,27 @@ func (g *Gate) adjust(now time.Time) {
 // updateAverages updates s.baseline and s.recent at the end of a window. Without load
 // (calm), s.baseline follows the window's mean. Under load, it may fall towards
 // the mean, but rises only by baselineDrift.
-func (s *Group) updateAverages(calm bool) {
-	if s.samples == 0 {
+func (c *Class) updateAverages(calm bool) {
+	if c.samples == 0 {
 		return
 	}
 
-	mean := s.sum / float64(s.samples)
+	mean := c.sum / float64(c.samples)
 	switch {
-	case s.recent == 0:
-		s.baseline = mean
-		s.recent = mean
+	case c.recent == 0:
+		c.baseline = mean
+		c.recent = mean
 	case calm:
-		s.baseline += (mean - s.baseline) / 4
+		c.baseline += (mean - c.baseline) / 4
 	default:
-		s.baseline = min(s.baseline*baselineDrift, max(mean, s.baseline/2))
+		c.baseline = min(c.baseline*baselineDrift, max(mean, c.baseline/2))
 	}
-	s.recent += (mean - s.recent) / 2
+	c.recent += (mean - c.recent) / 2
 
-	s.ratios = 0
-	s.sum = 0
-	s.samples = 0
-	s.excluded = 0
+	c.ratios = 0
+	c.sum = 0
+	c.samples = 0
+	c.excluded = 0
 }
 
 // scheduleSweep schedules a call of g.sweep, unless one is already scheduled.
@@ -504,7 +504,7 @@ func (g *Gate) uncountStuck(now time.Time) {
 	g.lastStuckCheck = now
 
 	for i := len(g.counted) - 1; i >= 0; i-- { // backwards, because uncount moves the last pass into the gap
-		if p := g.counted[i]; now.Sub(p.begin) > p.group.stuckAfter() {
+		if p := g.counted[i]; now.Sub(p.begin) > p.class.stuckAfter() {
 			p.excluded = true
 			g.uncount(p)
 		}
@@ -536,9 +536,9 @@ func (g *Gate) sweep() {
 
 // stuckAfter is the age at which a request counts as stuck. It grows with the
 // recent average, so requests that are all slow because of load are not stuck.
-func (s *Group) stuckAfter() time.Duration {
-	if s.recent == 0 {
+func (c *Class) stuckAfter() time.Duration {
+	if c.recent == 0 {
 		return initialStuckAge
 	}
-	return max(minStuckAge, time.Duration(stuckFactor*s.recent*float64(time.Second)))
+	return max(minStuckAge, time.Duration(stuckFactor*c.recent*float64(time.Second)))
 }

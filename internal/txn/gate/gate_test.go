@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
-func newTestGate(maxInFlight, minConcurrency int) (*Gate, *Group) {
+func newTestGate(maxInFlight, minConcurrency int) (*Gate, *Class) {
 	config := Config{
 		MaxInFlight:    maxInFlight,
 		MinConcurrency: minConcurrency,
@@ -23,7 +23,7 @@ func newTestGate(maxInFlight, minConcurrency int) (*Gate, *Group) {
 		Noun:           "transactions",
 	}
 	g := New(config, metrics.NewGate(instruments.In(prometheus.NewRegistry()), "test_", config.Noun))
-	return g, g.NewGroup()
+	return g, g.NewClass()
 }
 
 // backend serves a fixed number of requests at once, each in a fixed time.
@@ -69,7 +69,7 @@ func (c *results) p99() time.Duration {
 }
 
 // request passes the gate and calls serve.
-func request(ctx context.Context, g *Gate, s *Group, serve func()) (time.Duration, error) {
+func request(ctx context.Context, g *Gate, s *Class, serve func()) (time.Duration, error) {
 	begin := time.Now()
 	pass, err := g.Enter(ctx, s)
 	if err != nil {
@@ -82,7 +82,7 @@ func request(ctx context.Context, g *Gate, s *Group, serve func()) (time.Duratio
 }
 
 // openLoop sends requests at a fixed rate, without waiting for earlier ones.
-func openLoop(t *testing.T, g *Gate, s *Group, serve func(), perSecond float64, duration time.Duration) *results {
+func openLoop(t *testing.T, g *Gate, s *Class, serve func(), perSecond float64, duration time.Duration) *results {
 	var c results
 	var all sync.WaitGroup
 	begin := time.Now()
@@ -96,7 +96,7 @@ func openLoop(t *testing.T, g *Gate, s *Group, serve func(), perSecond float64, 
 }
 
 // closedLoop has clients that each send a request when the previous one is answered.
-func closedLoop(t *testing.T, g *Gate, s *Group, serve func(), clients int, duration time.Duration) *results {
+func closedLoop(t *testing.T, g *Gate, s *Class, serve func(), clients int, duration time.Duration) *results {
 	var c results
 	var all sync.WaitGroup
 	end := time.Now().Add(duration)
@@ -302,11 +302,11 @@ func TestTrialIsShort(t *testing.T) {
 	g, s := newTestGate(1000, 2)
 	now := time.Now()
 	for range 2 {
-		g.count(&Pass{gate: g, group: s, begin: now})
+		g.count(&Pass{gate: g, class: s, begin: now})
 	}
 	slots := func() (n int) {
 		for ; g.refusal(now) == nil; n++ {
-			g.waiting = append(g.waiting, &Pass{gate: g, group: s, begin: now, decided: make(chan struct{})})
+			g.waiting = append(g.waiting, &Pass{gate: g, class: s, begin: now, decided: make(chan struct{})})
 		}
 		return n
 	}
@@ -341,7 +341,7 @@ func wantCode(t *testing.T, err error, code txn.Code) {
 // moment after a refusal.
 func TestHasQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, group := newTestGate(2, 1)
+		g, class := newTestGate(2, 1)
 		want := func(when string, hasQueue bool) {
 			t.Helper()
 			synctest.Wait()
@@ -350,11 +350,11 @@ func TestHasQueue(t *testing.T) {
 			}
 		}
 
-		first, _ := g.Enter(t.Context(), group)
+		first, _ := g.Enter(t.Context(), class)
 		want("one works", false)
 
 		go func() {
-			second, _ := g.Enter(t.Context(), group)
+			second, _ := g.Enter(t.Context(), class)
 			second.Leave(false)
 		}()
 		want("one waits", true)

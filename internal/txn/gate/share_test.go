@@ -14,8 +14,8 @@ import (
 func TestGateKeepsSlotsForOtherSorts(t *testing.T) {
 	g := gate.New(gate.Config{MaxInFlight: 64},
 		metrics.NewGate(instruments.In(prometheus.NewRegistry()), "test_", "requests"))
-	stuck := g.NewGroup()
-	other := g.NewGroup()
+	stuck := g.NewClass()
+	other := g.NewClass()
 
 	admitted := 0
 	for range 64 {

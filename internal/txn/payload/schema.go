@@ -18,8 +18,8 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/plaintext"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 // scheme is the scheme of the URLs by which the validator names the files of
@@ -148,7 +148,7 @@ func (l loader) Load(location string) (any, error) {
 // duplicate name is always an error, because consumers would not agree on its
 // value.
 func (s *Schema) Validate(payload json.RawMessage) []txn.FieldError {
-	memory := budget.WaitToParse(payload)
+	memory := quota.WaitToParse(payload)
 	defer memory.Free()
 
 	value, decodeErr := decode(payload)

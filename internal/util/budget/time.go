@@ -1,3 +1,4 @@
+// Package budget limits the database's time that background work may take.
 package budget
 
 import (

@@ -9,13 +9,13 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// Group has the calls that are under way, by key. The zero value is ready.
-type Group[V any] struct{ calls singleflight.Group }
+// Calls has the calls that are under way, by key. The zero value is ready.
+type Calls[V any] struct{ running singleflight.Group }
 
 // Do returns the result of the call with this key, and begins that call unless it
 // is under way. If ctx ends first, Do returns its error, and the call goes on for
 // the other callers. So call needs its own timeout.
-func (g *Group[V]) Do(ctx context.Context, key string, call func(context.Context) (V, error)) (V, error) {
+func (c *Calls[V]) Do(ctx context.Context, key string, call func(context.Context) (V, error)) (V, error) {
 	var none V
 
 	// Calls outlast ctx. So a loop that is out of time would begin the calls for
@@ -24,7 +24,7 @@ func (g *Group[V]) Do(ctx context.Context, key string, call func(context.Context
 		return none, err
 	}
 
-	result := g.calls.DoChan(key, func() (any, error) { return call(context.WithoutCancel(ctx)) })
+	result := c.running.DoChan(key, func() (any, error) { return call(context.WithoutCancel(ctx)) })
 	select {
 	case r := <-result:
 		value, _ := r.Val.(V) // fails only for a nil interface

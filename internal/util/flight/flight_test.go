@@ -11,7 +11,7 @@ import (
 
 func TestCallOutlastsItsFirstCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var g Group[string]
+		var g Calls[string]
 		var calls atomic.Int32
 		call := func(ctx context.Context) (string, error) {
 			calls.Add(1)
@@ -37,7 +37,7 @@ func TestEndedContextBeginsNoCall(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 
-		var g Group[int]
+		var g Calls[int]
 		var calls atomic.Int32
 		_, err := g.Do(ctx, "orders", func(context.Context) (int, error) { return int(calls.Add(1)), nil })
 		synctest.Wait()

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
@@ -112,7 +112,7 @@ kinds:
 
 // TestBoundedMemoryOfManyValues (promise P10): parsing takes many times the size
 // of a text with very many values. Requests of each such shape come at once, and
-// the process stays within its budget.
+// the process stays within its quotas.
 func TestBoundedMemoryOfManyValues(t *testing.T) {
 	t.Parallel()
 
@@ -177,7 +177,7 @@ kinds:
 			if got := slices.Compact(statuses); !slices.Equal(got, []int{tc.status}) {
 				t.Errorf("got the statuses %v besides 503, want %d", got, tc.status)
 			}
-			if got, limit := peakMiB(s), budget.Heap>>20; got > limit {
+			if got, limit := peakMiB(s), quota.Heap>>20; got > limit {
 				t.Errorf("got a peak of %d MiB, want at most %d", got, limit)
 			}
 		})

@@ -131,7 +131,7 @@ func controllerSite(t *testing.T, o devstack.Options) *site {
 
 // withElection makes s.breakBroker kill the leader of a group of brokers. The
 // load can go on only after an election.
-func (s *site) withElection(t *testing.T, group *rig.Group) *site {
+func (s *site) withElection(t *testing.T, group *rig.BrokerGroup) *site {
 	s.onTopicReady = func(e *servicetest.Env) {
 		await.Success(t, time.Minute, func() error { return group.HaveTopics(e.Topic) })
 	}

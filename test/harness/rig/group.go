@@ -21,9 +21,9 @@ import (
 // majority after it loses one process.
 const groupMembers = 3
 
-// Group is a broker whose log is replicated. It has several processes, and one
+// BrokerGroup is a broker whose log is replicated. It has several processes, and one
 // of them is elected to accept messages.
-type Group struct {
+type BrokerGroup struct {
 	stack   *devstack.Stack
 	name    string
 	members []*devstack.Process
@@ -33,8 +33,8 @@ type Group struct {
 // StartGroup starts another broker as a DLedger group of this name, and returns
 // when it has a leader. The group ends with the stack. config has more lines
 // for its broker.conf. Call StartGroup before others use the stack.
-func StartGroup(ctx context.Context, s *devstack.Stack, name string, config map[string]string) (*Group, error) {
-	g := &Group{stack: s, name: name}
+func StartGroup(ctx context.Context, s *devstack.Stack, name string, config map[string]string) (*BrokerGroup, error) {
+	g := &BrokerGroup{stack: s, name: name}
 	ports, err := devstack.FreePorts(groupMembers, -2, 0, 1, 2)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func StartGroup(ctx context.Context, s *devstack.Stack, name string, config map[
 // StartControlled is like [StartGroup], but starts a master and a slave, and a
 // controller that elects the master. The master confirms a message when all
 // replicas that are in sync have it.
-func StartControlled(ctx context.Context, s *devstack.Stack, name string) (*Group, error) {
+func StartControlled(ctx context.Context, s *devstack.Stack, name string) (*BrokerGroup, error) {
 	return startControlled(ctx, s, name, false, map[string]string{"allAckInSyncStateSet": "true"})
 }
 
@@ -80,13 +80,13 @@ func StartControlled(ctx context.Context, s *devstack.Stack, name string) (*Grou
 // also elects a slave that is not in sync.
 func startControlled(
 	ctx context.Context, s *devstack.Stack, name string, unclean bool, config map[string]string,
-) (*Group, error) {
+) (*BrokerGroup, error) {
 	ports, err := devstack.FreePorts(3, -2, 0, 1)
 	if err != nil {
 		return nil, err
 	}
 
-	g := &Group{stack: s, name: name}
+	g := &BrokerGroup{stack: s, name: name}
 	addr := address(ports[0])
 	const mainClass = "org.apache.rocketmq.controller.ControllerStartup"
 	controller := s.Add(s.RocketMQSpec("controller", mainClass, []string{"-Xmx256m"}, map[string]string{
@@ -120,7 +120,7 @@ func startControlled(
 
 // add defines the next process of the group. config has more lines for its
 // broker.conf.
-func (g *Group) add(port int, config map[string]string) {
+func (g *BrokerGroup) add(port int, config map[string]string) {
 	sp := g.stack.BrokerSpec(g.memberName(len(g.members)), g.name, port, config)
 	registered := sp.Ready
 	sp.Ready = func(ctx context.Context, p *devstack.Process) error {
@@ -135,21 +135,21 @@ func (g *Group) add(port int, config map[string]string) {
 	g.members = append(g.members, g.stack.Add(sp))
 }
 
-func (g *Group) memberName(i int) string { return fmt.Sprintf("%s-n%d", g.name, i) }
+func (g *BrokerGroup) memberName(i int) string { return fmt.Sprintf("%s-n%d", g.name, i) }
 
 // Members returns the number of processes.
-func (g *Group) Members() int { return len(g.members) }
+func (g *BrokerGroup) Members() int { return len(g.members) }
 
 // Member returns the i-th process.
-func (g *Group) Member(i int) *devstack.Process { return g.members[i] }
+func (g *BrokerGroup) Member(i int) *devstack.Process { return g.members[i] }
 
 // Addr returns the address at which the i-th process accepts clients.
-func (g *Group) Addr(i int) string { return g.addrs[i] }
+func (g *BrokerGroup) Addr(i int) string { return g.addrs[i] }
 
 // HaveTopics returns nil if all processes know the topics. Followers copy
 // topics from their leader only every few seconds, so a follower that is
 // elected too early lacks new topics.
-func (g *Group) HaveTopics(topics ...string) error {
+func (g *BrokerGroup) HaveTopics(topics ...string) error {
 	for i := range g.members {
 		known, err := os.ReadFile(filepath.Join(g.members[i].Spec().Dir, "store", "config", "topics.json"))
 		if err != nil {
@@ -167,7 +167,7 @@ func (g *Group) HaveTopics(topics ...string) error {
 
 // Leader returns the index of the member that accepts messages, as far as the
 // name server knows.
-func (g *Group) Leader(ctx context.Context) (int, error) {
+func (g *BrokerGroup) Leader(ctx context.Context) (int, error) {
 	info, err := devstack.ClusterInfo(ctx, g.stack.Nameservers()[0])
 	if err != nil {
 		return 0, fmt.Errorf("asking the name server: %w", err)

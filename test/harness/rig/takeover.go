@@ -12,7 +12,7 @@ import (
 
 // StartAsynchronous is like [StartControlled], but the master does not wait for
 // its slave. After two seconds of lag, consumers see messages that the slave lacks.
-func StartAsynchronous(ctx context.Context, s *devstack.Stack, name string) (*Group, error) {
+func StartAsynchronous(ctx context.Context, s *devstack.Stack, name string) (*BrokerGroup, error) {
 	return startControlled(ctx, s, name, true, map[string]string{
 		"haMaxTimeSlaveNotCatchup": "2000",
 		"haSendHeartbeatInterval":  "500",
@@ -22,7 +22,7 @@ func StartAsynchronous(ctx context.Context, s *devstack.Stack, name string) (*Gr
 
 // StopCopying keeps the master from sending its log to the slave, until the
 // master's next start. Both processes go on, and so does the copying of offsets.
-func (g *Group) StopCopying(ctx context.Context, master int) error {
+func (g *BrokerGroup) StopCopying(ctx context.Context, master int) error {
 	const codeUpdateConfig = 25
 	_, err := devstack.Request(ctx, g.addrs[master], codeUpdateConfig, "{}",
 		"haFlowControlEnable=true\nmaxHaTransferByteInSecond=0\n")
@@ -30,9 +30,9 @@ func (g *Group) StopCopying(ctx context.Context, master int) error {
 	return err
 }
 
-// KillMaster kills the master after [Group.StopCopying]. It returns the messages
+// KillMaster kills the master after [BrokerGroup.StopCopying]. It returns the messages
 // that the slave lacks, in the broker's own encoding.
-func (g *Group) KillMaster(master int) (lost []byte, err error) {
+func (g *BrokerGroup) KillMaster(master int) (lost []byte, err error) {
 	copied, err := logEndOf(g.stack, g.memberName(1-master))
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (g *Group) KillMaster(master int) (lost []byte, err error) {
 }
 
 // Rejoin starts a killed master, and waits until it has caught up as the slave.
-func (g *Group) Rejoin(ctx context.Context, member int) error {
+func (g *BrokerGroup) Rejoin(ctx context.Context, member int) error {
 	ctx, cancel := context.WithTimeout(ctx, 6*time.Minute)
 	defer cancel()
 

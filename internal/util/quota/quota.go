@@ -1,10 +1,9 @@
-// Package budget divides what a process may use: the memory for the bodies of
-// messages (Pool), and the database's time for background work (Time).
+// Package quota divides the memory that a process may use for the bodies of messages.
 //
 // Each source of bodies has its own part, so a backlog never takes the room of
 // requests. A body is copied on its way between client, database and broker, so
 // the process needs about twice the sum of the parts.
-package budget
+package quota
 
 import (
 	"context"

@@ -31,32 +31,32 @@ type AuthOptions struct {
 }
 
 // requiresKey reports whether requests need a key or a token.
-func (g AuthOptions) requiresKey() bool { return g.APIKeysFile != "" || g.APIKeysDB || g.JWKSURL != "" }
+func (o AuthOptions) requiresKey() bool { return o.APIKeysFile != "" || o.APIKeysDB || o.JWKSURL != "" }
 
-func (g AuthOptions) tokenConfig() token.Config {
-	return token.Config{URL: g.JWKSURL, Issuer: g.JWTIssuer, Audience: g.JWTAudience}
+func (o AuthOptions) tokenConfig() token.Config {
+	return token.Config{URL: o.JWKSURL, Issuer: o.JWTIssuer, Audience: o.JWTAudience}
 }
 
-func (g AuthOptions) certFiles() certs.Files {
-	return certs.Files{Cert: g.TLSCert, Key: g.TLSKey, ClientCA: g.TLSClientCA}
+func (o AuthOptions) certFiles() certs.Files {
+	return certs.Files{Cert: o.TLSCert, Key: o.TLSKey, ClientCA: o.TLSClientCA}
 }
 
-func (g AuthOptions) validate() error {
-	if g.JWKSURL == "" && g.JWTIssuer+g.JWTAudience != "" {
+func (o AuthOptions) validate() error {
+	if o.JWKSURL == "" && o.JWTIssuer+o.JWTAudience != "" {
 		return errors.New("TXSVC_JWT_ISSUER and TXSVC_JWT_AUDIENCE need TXSVC_JWKS_URL: " +
 			"the keys with which tokens are signed")
 	}
-	if g.JWKSURL != "" {
-		if err := g.tokenConfig().Validate(); err != nil {
+	if o.JWKSURL != "" {
+		if err := o.tokenConfig().Validate(); err != nil {
 			return fmt.Errorf("TXSVC_JWKS_URL, TXSVC_JWT_ISSUER, TXSVC_JWT_AUDIENCE: %w", err)
 		}
 	}
 
-	return g.certFiles().Validate()
+	return o.certFiles().Validate()
 }
 
-// guard authenticates requests, and reloads keys when they change.
-type guard struct {
+// authentication checks keys and tokens, and reloads keys when they change.
+type authentication struct {
 	access permit.Access
 	tls    *tls.Config         // nil: requests do not come over TLS
 	Checks []func() http.Check // for /readyz
@@ -69,18 +69,18 @@ type guard struct {
 
 // Open loads the API keys. The keys in databaseKeys are read as soon as the database
 // answers. extraKeys has additional keys, or is nil.
-func (g AuthOptions) Open(
+func (o AuthOptions) Open(
 	ctx context.Context, extraKeys *access.Keyring, databaseKeys *apikeys.Table, log *slog.Logger,
-) (*guard, error) {
-	opened := &guard{access: permit.Access{MetricsKey: g.MetricsKey, DocumentKey: g.OpenAPIKey}}
+) (*authentication, error) {
+	opened := &authentication{access: permit.Access{MetricsKey: o.MetricsKey, DocumentKey: o.OpenAPIKey}}
 	authenticator := new(access.Authenticator)
 	opened.Expiries = authenticator.Expiries
 	if extraKeys != nil {
 		authenticator.Keyrings = append(authenticator.Keyrings, extraKeys)
 	}
 
-	if g.APIKeysFile != "" {
-		keyring, files, err := keyfile.Open(g.APIKeysFile, log)
+	if o.APIKeysFile != "" {
+		keyring, files, err := keyfile.Open(o.APIKeysFile, log)
 		if err != nil {
 			return nil, fmt.Errorf("TXSVC_API_KEYS_FILE: %w", err)
 		}
@@ -93,7 +93,7 @@ func (g AuthOptions) Open(
 		})
 	}
 
-	if g.APIKeysDB {
+	if o.APIKeysDB {
 		authenticator.Keyrings = append(authenticator.Keyrings, databaseKeys.Keyring())
 		opened.loops = append(opened.loops, databaseKeys.Run)
 		opened.Checks = append(opened.Checks, func() http.Check {
@@ -102,8 +102,8 @@ func (g AuthOptions) Open(
 		})
 	}
 
-	if g.JWKSURL != "" {
-		tokens, err := token.New(g.tokenConfig(), log)
+	if o.JWKSURL != "" {
+		tokens, err := token.New(o.tokenConfig(), log)
 		if err != nil {
 			return nil, err
 		}
@@ -117,8 +117,8 @@ func (g AuthOptions) Open(
 		})
 	}
 
-	if g.TLSCert != "" {
-		config, files, err := certs.Open(g.certFiles(), log)
+	if o.TLSCert != "" {
+		config, files, err := certs.Open(o.certFiles(), log)
 		if err != nil {
 			return nil, fmt.Errorf("TXSVC_TLS_CERT, TXSVC_TLS_KEY, TXSVC_TLS_CLIENT_CA: %w", err)
 		}
@@ -132,7 +132,7 @@ func (g AuthOptions) Open(
 		})
 	}
 
-	if extraKeys != nil || g.requiresKey() {
+	if extraKeys != nil || o.requiresKey() {
 		opened.access.Authenticator = authenticator
 		opened.tenants = authenticator.Tenants
 	}

@@ -1,15 +1,15 @@
-package budget_test
+package quota_test
 
 import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/quota"
 )
 
 func TestShares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		pool := budget.New(10)
+		pool := quota.New(10)
 		first := pool.Share()
 		second := pool.Share()
 		if !first.Grow(8) || second.Grow(3) || pool.Held() != 8 {

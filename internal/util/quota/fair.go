@@ -1,4 +1,4 @@
-package budget
+package quota
 
 // IsFair reports whether a holder may take one more unit of a shared resource.
 //

@@ -21,20 +21,20 @@ kinds:
     local: {sql: "INSERT INTO bench.publish_notes (customer, text) VALUES (@shard_key, @payload->>'text')"}
 `
 
-// budgetRate is the number of requests per second that are posted while the
+// slowdownRate is the number of requests per second that are posted while the
 // service sends a backlog of published messages.
-const budgetRate = 500
+const slowdownRate = 500
 
-// budget shows how much a backlog slows down requests.
-type budget struct {
+// slowdown shows how much a backlog slows down requests.
+type slowdown struct {
 	usual, duringBacklog time.Duration // p99 latency of requests before and while the backlog is sent
 	perSecond            float64       // rate at which the backlog's messages became visible
 }
 
-// measureBudget posts requests at a fixed rate, first alone, and then until a
+// measureSlowdown posts requests at a fixed rate, first alone, and then until a
 // backlog is sent. One COMMIT releases the whole backlog, so that the time to
 // publish it is no part of the measurement.
-func (b *bench) measureBudget(ctx context.Context, relay *relay, p *process) (*budget, error) {
+func (b *bench) measureSlowdown(ctx context.Context, relay *relay, p *process) (*slowdown, error) {
 	if _, err := b.db.Exec(ctx, "BEGIN"); err != nil {
 		return nil, fmt.Errorf("beginning a backlog: %w", err)
 	}
@@ -57,7 +57,7 @@ func (b *bench) measureBudget(ctx context.Context, relay *relay, p *process) (*b
 		result, err = load.Run(posting, load.Options{
 			Address:     p.addresses(),
 			Connections: b.Connections * openConnections,
-			Rate:        budgetRate,
+			Rate:        slowdownRate,
 			Duration:    10 * time.Minute,
 			Append: func(request []byte, n int) []byte {
 				request, _ = relay.appendRequest(request, nil, n)
@@ -86,7 +86,7 @@ func (b *bench) measureBudget(ctx context.Context, relay *relay, p *process) (*b
 		return nil, fmt.Errorf("%d requests failed beside the backlog: %v", failed, result.Reasons)
 	}
 
-	return &budget{
+	return &slowdown{
 		usual:         result.DueBetween(warm, released).Quantile(.99),
 		duringBacklog: result.DueBetween(released, time.Now()).Quantile(.99),
 		perSecond:     float64(drained.messages) / drained.took.Seconds(),

@@ -57,7 +57,7 @@ func TestMessageKeepsToItsTime(t *testing.T) {
 		if code := txn.CodeOf(err); code != txn.CodeBrokerUnavailable {
 			t.Errorf("got %v, want broker_unavailable", err)
 		}
-		if took, limit := time.Since(began), config.Timing.MessageBudget().Total(); took > limit {
+		if took, limit := time.Since(began), config.Timing.MessageStages().Total(); took > limit {
 			t.Errorf("it took %s, want %s at most", took, limit)
 		}
 	})

@@ -10,15 +10,15 @@ import (
 )
 
 // waitScript is a shell script with which each child begins. It waits for a line
-// on standard input, which launch writes once the guard is ready, and then
+// on standard input, which launch writes once the watchdog is ready, and then
 // executes the real program. If the parent dies before that, the script ends.
 const waitScript = `read -r go || exit 1; exec "$@" </dev/null`
 
-// guardScript ends process $1 when its own standard input closes without a
+// watchdogScript ends process $1 when its own standard input closes without a
 // line. It sends signal $2 at once, signal $3 after 5 s, and SIGKILL after 12
 // s. SIGCONT makes a paused process see the signal. A zombie counts as ended,
 // because in many containers process 1 never reaps it.
-const guardScript = `
+const watchdogScript = `
 trap '' HUP INT QUIT TERM
 if read -r dismissed; then exit 0; fi
 lives() {
@@ -36,23 +36,23 @@ while lives "$1" && [ "$tenths" -lt 150 ]; do
 done 2>/dev/null
 `
 
-// guard ends a child when this process dies; see the package comment.
-type guard struct {
+// watchdog ends a child when this process dies; see the package comment.
+type watchdog struct {
 	cmd  *exec.Cmd
-	pipe *os.File // write end of the guard's standard input; only this process has it
+	pipe *os.File // write end of the watchdog's standard input; only this process has it
 }
 
-// newGuard starts a guard for the process pid. lock is a locked file. The guard
+// newWatchdog starts a watchdog for the process pid. lock is a locked file. The watchdog
 // keeps it locked as long as it lives, so that a later run knows that a child
 // may still be there.
-func newGuard(pid int, first, second syscall.Signal, lock *os.File) (*guard, error) {
+func newWatchdog(pid int, first, second syscall.Signal, lock *os.File) (*watchdog, error) {
 	read, write, err := os.Pipe()
 	if err != nil {
-		return nil, fmt.Errorf("opening the guard's pipe: %w", err)
+		return nil, fmt.Errorf("opening the watchdog's pipe: %w", err)
 	}
 	defer read.Close()
 
-	cmd := exec.CommandContext(context.Background(), "/bin/sh", "-c", guardScript, "txsvc-guard",
+	cmd := exec.CommandContext(context.Background(), "/bin/sh", "-c", watchdogScript, "txsvc-watchdog",
 		strconv.Itoa(pid), signalNumber(first), signalNumber(second))
 	cmd.Dir = "/"
 	cmd.Stdin = read
@@ -61,23 +61,23 @@ func newGuard(pid int, first, second syscall.Signal, lock *os.File) (*guard, err
 
 	if err := cmd.Start(); err != nil {
 		_ = write.Close()
-		return nil, fmt.Errorf("starting the guard: %w", err)
+		return nil, fmt.Errorf("starting the watchdog: %w", err)
 	}
 
-	return &guard{cmd: cmd, pipe: write}, nil
+	return &watchdog{cmd: cmd, pipe: write}, nil
 }
 
-// dismiss ends the guard and leaves the child alone. It waits for the guard.
-func (g *guard) dismiss() {
-	_, _ = g.pipe.WriteString("dismissed\n") // the guard may be dead
-	_ = g.pipe.Close()
-	_ = g.cmd.Wait()
+// dismiss ends the watchdog and leaves the child alone. It waits for the watchdog.
+func (w *watchdog) dismiss() {
+	_, _ = w.pipe.WriteString("dismissed\n") // the watchdog may be dead
+	_ = w.pipe.Close()
+	_ = w.cmd.Wait()
 }
 
 func signalNumber(s syscall.Signal) string { return strconv.Itoa(int(s)) }
 
-// launch starts a child with a guard. The child does not run its program before
-// the guard is ready, so it never outlives this process.
+// launch starts a child with a watchdog. The child does not run its program before
+// the watchdog is ready, so it never outlives this process.
 func launch(sp Spec, lock *os.File) (*running, error) {
 	out, err := os.OpenFile(sp.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -109,18 +109,18 @@ func launch(sp Spec, lock *os.File) (*running, error) {
 		return nil, err
 	}
 
-	g, err := newGuard(cmd.Process.Pid, sp.stopSignal, sp.immediateSignal, lock)
+	w, err := newWatchdog(cmd.Process.Pid, sp.stopSignal, sp.immediateSignal, lock)
 	if err != nil {
 		_ = write.Close()
 		_ = cmd.Wait()
 		return nil, err
 	}
 
-	r := &running{cmd: cmd, guard: g, logOffset: info.Size(), done: make(chan struct{})}
+	r := &running{cmd: cmd, watchdog: w, logOffset: info.Size(), done: make(chan struct{})}
 	if _, err := write.WriteString("go\n"); err != nil {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
-		g.dismiss()
+		w.dismiss()
 		return nil, fmt.Errorf("releasing it: %w", err)
 	}
 

@@ -42,11 +42,11 @@ func PlansStale(e *pgconn.PgError) bool {
 	return false
 }
 
-// guard keeps only sessions that can write in the pool. It refuses new sessions
+// filter keeps only sessions that can write in the pool. It refuses new sessions
 // of a standby or a read-only database, and closes sessions that turn out to be
 // read-only, because they do not recover. When a new session reaches a
 // different server, as after a failover, it closes all older sessions.
-type guard struct {
+type filter struct {
 	mu      sync.Mutex
 	pool    *pgxpool.Pool // nil until it is made
 	server  string        // server of the newest session
@@ -63,11 +63,11 @@ type guard struct {
 	standing standing
 }
 
-// install adds the guard to the configuration of a pool.
-func (g *guard) install(config *pgxpool.Config) {
-	config.BeforeConnect = g.beforeConnect
-	config.AfterConnect = g.afterConnect
-	config.PrepareConn = g.usable
+// install adds the filter to the configuration of a pool.
+func (f *filter) install(config *pgxpool.Config) {
+	config.BeforeConnect = f.beforeConnect
+	config.AfterConnect = f.afterConnect
+	config.PrepareConn = f.usable
 
 	conn := &config.ConnConfig.Config
 	validateAttrs := conn.ValidateConnect // the condition of target_session_attrs in the URL
@@ -77,43 +77,43 @@ func (g *guard) install(config *pgxpool.Config) {
 				return err
 			}
 		}
-		return g.validate(ctx, conn)
+		return f.validate(ctx, conn)
 	}
 
 	onError := conn.OnPgError
 	conn.OnPgError = func(conn *pgconn.PgConn, err *pgconn.PgError) bool {
 		if IsReadOnly(err) || PlansStale(err) {
 			sessionOf(conn).stale = true
-			g.closeAllThrottled()
+			f.closeAllThrottled()
 		}
 		if strings.HasPrefix(err.Code, "42P") || err.Code == "3F000" { // a table, key or schema may be missing
-			g.standing.expire()
+			f.standing.expire()
 		}
 		return onError(conn, err)
 	}
 }
 
-// watch gives the guard the pool whose sessions it may close.
-func (g *guard) watch(pool *pgxpool.Pool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.pool = pool
+// watch gives the filter the pool whose sessions it may close.
+func (f *filter) watch(pool *pgxpool.Pool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.pool = pool
 }
 
 // beforeConnect fails without connecting if the server refuses logins. Otherwise it
 // adapts the connection to a pooler, if there is one, and applies protectCommits.
-func (g *guard) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error {
-	if err := g.logins.admit(ctx); err != nil {
+func (f *filter) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error {
+	if err := f.logins.admit(ctx); err != nil {
 		return err
 	}
-	if !g.limit.mayConnect() {
+	if !f.limit.mayConnect() {
 		return ErrFull
 	}
 
-	renewCredentials(g.url, config)
-	way, err := g.detectPooler(ctx, config)
+	renewCredentials(f.url, config)
+	way, err := f.detectPooler(ctx, config)
 	if err != nil {
-		g.logins.record(err)
+		f.logins.record(err)
 		return err
 	}
 
@@ -126,9 +126,9 @@ func (g *guard) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error
 }
 
 // afterConnect is the last step of a login.
-func (g *guard) afterConnect(ctx context.Context, conn *pgx.Conn) error {
+func (f *filter) afterConnect(ctx context.Context, conn *pgx.Conn) error {
 	err := prepareSession(ctx, conn)
-	g.logins.record(err)
+	f.logins.record(err)
 
 	return err
 }
@@ -137,8 +137,8 @@ func (g *guard) afterConnect(ctx context.Context, conn *pgx.Conn) error {
 // others. That needs no query: since version 14, PostgreSQL reports both
 // settings when they change. The error says why the service has to stay
 // passive.
-func (g *guard) usable(ctx context.Context, conn *pgx.Conn) (bool, error) {
-	if g.limit.closeNext.CompareAndSwap(true, false) {
+func (f *filter) usable(ctx context.Context, conn *pgx.Conn) (bool, error) {
+	if f.limit.closeNext.CompareAndSwap(true, false) {
 		return false, nil
 	}
 
@@ -148,7 +148,7 @@ func (g *guard) usable(ctx context.Context, conn *pgx.Conn) (bool, error) {
 		return false, nil
 	}
 
-	err := g.standing.check(ctx, conn)
+	err := f.standing.check(ctx, conn)
 	if conn.IsClosed() { // the pool tries another connection
 		return false, ctx.Err()
 	}
@@ -168,7 +168,7 @@ const queryNewSession = `SELECT pg_is_in_recovery(), current_setting('transactio
 				- coalesce(current_setting('reserved_connections', true)::int, 0)) END
 		FROM pg_catalog.pg_roles, pg_catalog.pg_database WHERE rolname = session_user AND datname = current_database())`
 
-func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
+func (f *filter) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	results, err := conn.Exec(ctx, queryNewSession).ReadAll()
 	knowsLimit := err == nil && len(results) == 2
 	if err != nil && (len(results) == 0 || !IsDenied(err)) {
@@ -187,32 +187,32 @@ func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 
 	if isRelayed(conn, string(row[5])) {
-		if err := g.refuseStaleReads(ctx, conn, string(row[4])); err != nil {
+		if err := f.refuseStaleReads(ctx, conn, string(row[4])); err != nil {
 			return err
 		}
 	}
 
 	direct := string(row[3]) == strconv.FormatUint(uint64(conn.PID()), 10)
-	g.mu.Lock()
-	if !direct && g.way != wayPooled { // a pooler has appeared since the last check
-		g.way = wayUnknown
-		g.mu.Unlock()
+	f.mu.Lock()
+	if !direct && f.way != wayPooled { // a pooler has appeared since the last check
+		f.way = wayUnknown
+		f.mu.Unlock()
 		return txn.DatabaseUnavailable(nil, "the database is behind a connection pooler now")
 	}
-	sessionOf(conn).pooled = g.way == wayPooled
-	changed := g.server != "" && g.server != string(row[2])
-	g.server = string(row[2])
-	g.mu.Unlock()
+	sessionOf(conn).pooled = f.way == wayPooled
+	changed := f.server != "" && f.server != string(row[2])
+	f.server = string(row[2])
+	f.mu.Unlock()
 
 	var connLimit int64 // behind a pooler, the server's limits do not apply to the pool
 	if direct && knowsLimit {
 		connLimit, _ = strconv.ParseInt(string(results[1].Rows[0][0]), 10, 32)
 	}
-	g.limit.connected(int32(connLimit))
+	f.limit.connected(int32(connLimit))
 
 	if changed {
-		g.standing.expire()
-		g.closeAll()
+		f.standing.expire()
+		f.closeAll()
 	}
 
 	return nil
@@ -220,21 +220,21 @@ func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 
 // closeAllThrottled calls closeAll at most once per minResetInterval, because many
 // sessions may fail one after the other.
-func (g *guard) closeAllThrottled() {
-	g.mu.Lock()
-	recent := time.Since(g.resetAt) < minResetInterval
-	g.mu.Unlock()
+func (f *filter) closeAllThrottled() {
+	f.mu.Lock()
+	recent := time.Since(f.resetAt) < minResetInterval
+	f.mu.Unlock()
 	if !recent {
-		g.closeAll()
+		f.closeAll()
 	}
 }
 
 // closeAll closes idle sessions now, and the others when they are released.
-func (g *guard) closeAll() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.resetAt = time.Now()
-	if g.pool != nil {
-		g.pool.Reset()
+func (f *filter) closeAll() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.resetAt = time.Now()
+	if f.pool != nil {
+		f.pool.Reset()
 	}
 }
