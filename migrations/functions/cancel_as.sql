@@ -16,9 +16,7 @@ DECLARE
     owner   text;
     message record;
 BEGIN
-    IF has_function_privilege(caller,
-            'txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)'::regprocedure::oid,
-            'EXECUTE') IS NOT TRUE THEN
+    IF txsvc.may_publish(caller) IS NOT TRUE THEN
         RAISE EXCEPTION 'txsvc.cancel: the role % may not publish', caller
             USING ERRCODE = 'insufficient_privilege';
     END IF;
@@ -40,7 +38,7 @@ BEGIN
 
         -- A repeated cancel only reads the row, so it waits for nobody and fails no other
         -- transaction. Its marker still frees the id for this transaction; see
-        -- txsvc.free_cancelled_id.
+        -- txsvc.claim_id.
         IF message.delivery = 'none' THEN
             PERFORM txsvc.swap_cancel_marker(message.id, true);
             RETURN true;

@@ -53,7 +53,7 @@ BEGIN
         END IF;
         INSERT INTO txsvc.publishers VALUES (publisher, tenant, topics);
         EXECUTE format('GRANT USAGE ON DOMAIN txsvc.bound_publisher TO %I WITH GRANT OPTION', publisher);
-        PERFORM txsvc.check_tenant(tenant, NULL); -- records the tenant
+        PERFORM txsvc.record_tenant(tenant);
     END IF;
 
     PERFORM txsvc.grant_publish(publisher);

@@ -1,9 +1,12 @@
 -- Does the work of txsvc.publish, with the owner's rights. Each role may call it,
--- because txsvc.admit checks whether that role may call txsvc.publish.
+-- because it checks whether that role may call txsvc.publish.
 --
 -- A function with SECURITY DEFINER cannot find out which role has called it, so
 -- the argument caller says it. PostgreSQL checks the domain txsvc.caller before
 -- it changes to the function's owner, so no caller can name another role.
+--
+-- PL/pgSQL prepares each expression that it reaches again in each transaction, so
+-- work that few messages need stands behind a short condition.
 CREATE FUNCTION txsvc.publish_as(
     caller txsvc.caller, topic text, shard_key text, body bytea, tag text, keys text[],
     properties jsonb, selector_arg jsonb, id text
@@ -14,45 +17,75 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     at       timestamptz := clock_timestamp();
-    admitted record := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id);
+    in_order boolean;
+    notifies boolean;
+    seed     bigint;
+    origin   bytea;
+    proxied  boolean;
+    selector text;
+    binds    boolean;
+    owner    text; -- the tenant
+    parent   text;
+    trace    text;
     seq      bigint;
-    made     text;
-    message  text; -- the id, if it differs from made
-    content  bytea;
+    made     text; -- the generated id
+    message  text; -- the id with its tenant, if it differs from made
+    unused   text; -- an assignment costs less than PERFORM
 BEGIN
+    SELECT t.ordered, t.asleep, t.key_seed, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
+        INTO in_order, notifies, seed, origin, proxied, selector, binds
+        FROM txsvc.topics t
+        WHERE t.name = topic;
+
+    IF txsvc.is_plain_call(caller, shard_key, body, proxied, selector, binds) IS NOT TRUE THEN
+        owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
+            proxied, selector, binds);
+        parent := nullif(current_setting('txsvc.parent', true), '');
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, id) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+        END IF;
+    END IF;
+
+    IF current_setting('txsvc.traceparent', true) <> '' THEN
+        trace := txsvc.trace_context();
+    END IF;
+
     IF id IS NOT NULL THEN
-        PERFORM txsvc.free_cancelled_id(caller, concat(admitted.owner || '/', id));
+        message := concat(owner || '/', id);
+        IF txsvc.needs_claim(id, message) THEN
+            PERFORM txsvc.claim_id('txsvc.publish', caller, owner, id, message);
+        END IF;
     END IF;
 
     -- Lock the key first, so that its sequence numbers are in the order of the commits.
-    IF admitted.in_order THEN
-        PERFORM txsvc.lock_key(txsvc.key_lock(admitted.seed, shard_key));
+    IF in_order THEN
+        unused := txsvc.lock_key(txsvc.key_lock(seed, shard_key));
     END IF;
     seq := nextval('txsvc.seq');
-    made := txsvc.message_id(admitted.origin, seq, at AT TIME ZONE 'UTC');
+    made := txsvc.message_id(origin, seq, at AT TIME ZONE 'UTC');
 
     -- A chosen id needs a reservation. A retry finds its own, and publishes nothing.
-    IF id IS NOT NULL OR admitted.owner IS NOT NULL THEN
-        message := concat(admitted.owner || '/', coalesce(id, made));
-    END IF;
+    -- It has no generated id if its topic is gone.
     IF id IS NOT NULL THEN
-        content := substring(sha256(
-            convert_to(jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg)::text, 'UTF8') || body
-        ) FROM 1 FOR 16);
-        IF NOT txsvc.reserve(message, made, admitted.owner, topic, shard_key, tag, keys, properties, content, at) THEN
+        IF NOT txsvc.reserve(message, coalesce(made, ''), owner, topic, shard_key, tag, keys, properties,
+                txsvc.fingerprint(jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg), body), at) THEN
             RETURN id;
         END IF;
+    ELSIF owner IS NOT NULL THEN
+        message := owner || '/' || made;
     END IF;
 
     INSERT INTO txsvc.published (
             topic, seq, uniq_key, id, reserved, ordered, parent, tenant,
             shard_key, tag, keys, properties, traceparent, selector_arg, body, created_at)
         VALUES (
-            topic, seq, made, message, id IS NOT NULL, admitted.in_order, admitted.parent, admitted.owner,
-            shard_key, tag, keys, properties, admitted.trace, selector_arg, body, at);
+            topic, seq, made, message, id IS NOT NULL, in_order, parent, owner,
+            shard_key, tag, keys, properties, trace, selector_arg, body, at);
 
-    IF admitted.notifies THEN
-        PERFORM pg_notify('txsvc_relay', '');
+    -- The topic's row may date from when notifications worked.
+    IF notifies THEN
+        PERFORM pg_notify('txsvc_relay', '') WHERE txsvc.may_notify();
     END IF;
 
     RETURN coalesce(id, made);

@@ -3,26 +3,18 @@
 -- very message. It raises TX028 if the id belongs to another one.
 --
 -- message is the id with its tenant (owner), and content is the fingerprint that
--- tells a retry from another message.
+-- tells a retry from another message. txsvc.claim_id comes first.
+--
+-- Only functions with a fixed search_path call it.
 CREATE FUNCTION txsvc.reserve(
     message text, uniq_key text, owner text, topic text, shard_key text, tag text,
     keys text[], properties jsonb, content bytea, at timestamptz
 ) RETURNS boolean
-LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp
-AS $$
+LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 DECLARE
-    known  record;
-    chosen text := substr(message, coalesce(length(owner) + 2, 1)); -- without the tenant
+    known record;
 BEGIN
-    -- A generated id has no row here while its message waits, so it is recognized by its beginning.
-    IF length(chosen) = 32
-            AND EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, 'hex')) = left(chosen, 12))
-            AND NOT EXISTS (SELECT FROM txsvc.transactions t WHERE t.id = message AND t.deliver_at IS NOT NULL) THEN
-        RAISE EXCEPTION 'txsvc.publish: id was generated for another message' USING ERRCODE = 'TX028';
-    END IF;
-
     -- ON CONFLICT DO UPDATE would lock the row of a repeated message until the caller
     -- ends, and so hold up its whole topic.
     LOOP

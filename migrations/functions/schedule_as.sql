@@ -1,5 +1,5 @@
 -- Does the work of txsvc.schedule, with the owner's rights. Each role may call
--- it, because txsvc.admit checks whether that role may call txsvc.publish.
+-- it, because it checks whether that role may call txsvc.publish.
 -- publish_as.sql explains the type of caller.
 --
 -- The message gets its message id, its queue and its sequence number when it is
@@ -15,16 +15,39 @@ SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
-    admitted record := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id);
     at       timestamptz := clock_timestamp();
-    seq      bigint := nextval('txsvc.seq');
-    chosen   text := coalesce(id, txsvc.message_id(admitted.origin, seq, at AT TIME ZONE 'UTC'));
-    message  text := concat(admitted.owner || '/', chosen);
-    content  bytea;
     -- The requested time, if it has passed. The API cannot show times before the year 1.
     past     timestamptz := CASE WHEN deliver_at < at THEN greatest(deliver_at, '0001-01-02Z') END;
+    notifies boolean;
+    origin   bytea;
+    proxied  boolean;
+    selector text;
+    binds    boolean;
+    owner    text; -- the tenant
+    parent   text;
+    trace    text;
+    seq      bigint;
+    message  text; -- the id with its tenant
+    content  bytea;
     outcome  text;
 BEGIN
+    SELECT t.asleep, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
+        INTO notifies, origin, proxied, selector, binds
+        FROM txsvc.topics t
+        WHERE t.name = topic;
+
+    IF txsvc.is_plain_call(caller, shard_key, body, proxied, selector, binds) IS NOT TRUE THEN
+        owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
+            proxied, selector, binds);
+        parent := nullif(current_setting('txsvc.parent', true), '');
+    ELSIF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
+        PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    END IF;
+
+    IF current_setting('txsvc.traceparent', true) <> '' THEN
+        trace := txsvc.trace_context();
+    END IF;
+
     IF deliver_at IS NULL OR NOT isfinite(deliver_at) THEN
         RAISE EXCEPTION 'txsvc.schedule: deliver_at must not be null or infinite' USING ERRCODE = 'TX031';
     -- Ten years have up to three leap days, and an hour of daylight saving.
@@ -34,23 +57,20 @@ BEGIN
     END IF;
     deliver_at := greatest(deliver_at, at);
 
-    -- A generated id is recognized by its beginning, as in txsvc.reserve.
-    IF length(id) = 32 THEN
-        IF EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, 'hex')) = left(id, 12))
-                AND NOT EXISTS (SELECT FROM txsvc.transactions t WHERE t.id = message AND t.deliver_at IS NOT NULL) THEN
-            RAISE EXCEPTION 'txsvc.schedule: id was generated for another message' USING ERRCODE = 'TX028';
+    seq := nextval('txsvc.seq');
+    IF id IS NULL THEN
+        id := txsvc.message_id(origin, seq, at AT TIME ZONE 'UTC');
+        message := concat(owner || '/', id);
+    ELSE
+        message := concat(owner || '/', id);
+        IF txsvc.needs_claim(id, message) THEN
+            PERFORM txsvc.claim_id('txsvc.schedule', caller, owner, id, message);
         END IF;
     END IF;
 
     -- The time is no part of the content, so a retry keeps the first time. The
     -- first word keeps txsvc.publish from taking the row for its own message.
-    content := substring(sha256(convert_to(
-        jsonb_build_array('schedule', topic, shard_key, tag, keys, properties, selector_arg)::text, 'UTF8')
-            || body) FROM 1 FOR 16);
-
-    IF id IS NOT NULL THEN
-        PERFORM txsvc.free_cancelled_id(caller, message);
-    END IF;
+    content := txsvc.fingerprint(jsonb_build_array('schedule', topic, shard_key, tag, keys, properties, selector_arg), body);
 
     INSERT INTO txsvc.transactions (
             id, kind, state, delivery, tenant, topic, shard_key,
@@ -58,15 +78,15 @@ BEGIN
             broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
             created_at, deliver_at, requested_at, seq, parent, traceparent, selector_arg, body)
         VALUES (
-            message, 'txsvc.publish', 'committed', 'scheduled', admitted.owner, topic, shard_key,
+            message, 'txsvc.publish', 'committed', 'scheduled', owner, topic, shard_key,
             coalesce(tag, ''), keys, properties, content,
             '', -1, '', '', '', -1, -1, true,
-            at, deliver_at, past, seq, admitted.parent, admitted.trace, selector_arg, body)
+            at, deliver_at, past, seq, parent, trace, selector_arg, body)
         ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
 
     -- txsvc.reserve tells a retry from another message, and takes over a row whose id is free.
     IF NOT FOUND THEN
-        IF NOT txsvc.reserve(message, '', admitted.owner, topic, shard_key, tag, keys, properties, content, at) THEN
+        IF NOT txsvc.reserve(message, '', owner, topic, shard_key, tag, keys, properties, content, at) THEN
             SELECT t.delivery INTO outcome FROM txsvc.transactions t WHERE t.id = message;
             IF outcome = 'none' THEN
                 RAISE WARNING 'txsvc.schedule: the message with this id stays cancelled; to send it, call txsvc.cancel and then txsvc.schedule in one transaction'
@@ -75,12 +95,12 @@ BEGIN
                 RAISE WARNING 'txsvc.schedule: the message with this id is already sent or on its way; to send another one, use a new id'
                     USING ERRCODE = '01TX1';
             END IF;
-            RETURN chosen;
+            RETURN id;
         END IF;
 
         UPDATE txsvc.transactions t
             SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, requested_at = past, seq = seq,
-                parent = admitted.parent, traceparent = admitted.trace, selector_arg = selector_arg, body = body
+                parent = parent, traceparent = trace, selector_arg = selector_arg, body = body
             WHERE t.id = message;
     END IF;
 
@@ -92,9 +112,9 @@ BEGIN
     END IF;
 
     -- An idle service finds later messages in time by itself.
-    IF admitted.notifies AND deliver_at < at + interval '1 minute' THEN
-        PERFORM pg_notify('txsvc_relay', '');
+    IF notifies AND deliver_at < at + interval '1 minute' THEN
+        PERFORM pg_notify('txsvc_relay', '') WHERE txsvc.may_notify();
     END IF;
 
-    RETURN chosen;
+    RETURN id;
 END $$;

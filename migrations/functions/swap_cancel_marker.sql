@@ -1,14 +1,12 @@
 -- Sets or removes this transaction's marker that it has cancelled a message, and
 -- returns whether the marker was there; see txsvc.cancel_as.
 --
--- Markers are local settings, so a rollback to a savepoint removes them. They are
--- spread over 64 settings, because each change copies a whole value.
+-- Markers are local settings, so a rollback to a savepoint removes them.
 CREATE FUNCTION txsvc.swap_cancel_marker(message text, marked boolean) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    hash       bigint := hashtextextended(message COLLATE "C", 0);
-    setting    text := 'txsvc.cancelled_' || (hash & 63)::text;
-    marker     text := '<' || to_hex(hash) || '>';
+    setting    text := txsvc.cancel_setting(message);
+    marker     text := '<' || to_hex(hashtextextended(message COLLATE "C", 0)) || '>';
     markers    text := coalesce(current_setting(setting, true), '');
     was_marked boolean := strpos(markers, marker) > 0;
 BEGIN

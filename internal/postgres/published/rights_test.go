@@ -34,6 +34,18 @@ func roles(e *pgtest.Env, names ...string) (named func(string) string) {
 // published, or "none".
 func publishAs(e *pgtest.Env, role, statements string) string {
 	e.T.Helper()
+	e.Exec(`DELETE FROM txsvc.transactions WHERE id IN (SELECT id FROM txsvc.published); DELETE FROM txsvc.published`)
+	if state := runAs(e, role, statements); state != "" {
+		return state
+	}
+
+	return pgtest.Value[string](e, `SELECT coalesce(tenant, 'none') FROM txsvc.published`)
+}
+
+// runAs runs statements in a new session of the role, and returns the SQLSTATE of
+// their error.
+func runAs(e *pgtest.Env, role, statements string) (state string) {
+	e.T.Helper()
 	u, err := url.Parse(e.URL)
 	if err != nil {
 		e.T.Fatal(err)
@@ -46,7 +58,6 @@ func publishAs(e *pgtest.Env, role, statements string) string {
 	}
 	defer conn.Close(e.T.Context())
 
-	e.Exec(`DELETE FROM txsvc.transactions WHERE id IN (SELECT id FROM txsvc.published); DELETE FROM txsvc.published`)
 	if _, err := conn.Exec(e.T.Context(), statements); err != nil {
 		if refused, ok := errors.AsType[*pgconn.PgError](err); ok {
 			return refused.Code
@@ -54,7 +65,7 @@ func publishAs(e *pgtest.Env, role, statements string) string {
 		e.T.Fatal(err)
 	}
 
-	return pgtest.Value[string](e, `SELECT coalesce(tenant, 'none') FROM txsvc.published`)
+	return ""
 }
 
 // TestBindings: a role that is bound to a tenant and to topics publishes
@@ -188,5 +199,36 @@ func TestNewTenant(t *testing.T) {
 	rollBack()
 	if got := e.Count(`txsvc.tenants WHERE name = 'acme'`); got != 1 {
 		t.Errorf("got %d rows of the tenant, want 1", got)
+	}
+}
+
+// TestCallersSearchPath: the owner's functions use none of a caller's functions and
+// operators, although most of them have no SET clause.
+func TestCallersSearchPath(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	named := roles(e, "SHOP")
+	e.Exec(named(`SELECT txsvc.grant_publish('SHOP'); CREATE SCHEMA own AUTHORIZATION SHOP`))
+
+	const shadows = `DO $$
+		DECLARE f text;
+		BEGIN
+			FOREACH f IN ARRAY ARRAY['octet_length(text) RETURNS int', 'length(bytea) RETURNS int',
+					'current_setting(text, boolean) RETURNS text', 'convert_to(text, name) RETURNS bytea',
+					'sha256(bytea) RETURNS bytea', 'has_function_privilege(name, oid, text) RETURNS boolean',
+					'hashtextextended(text, bigint) RETURNS bigint', 'equals(text, text) RETURNS boolean'] LOOP
+				EXECUTE format('CREATE FUNCTION own.%s LANGUAGE plpgsql AS %L', f, 'BEGIN ASSERT false; END');
+			END LOOP;
+		END $$;
+		CREATE OPERATOR own.= (LEFTARG = text, RIGHTARG = text, FUNCTION = own.equals);
+		CREATE OPERATOR own.~ (LEFTARG = text, RIGHTARG = text, FUNCTION = own.equals);
+		SET search_path = own, pg_catalog;`
+	const calls = `SET txsvc.traceparent = 'trace';
+		SELECT txsvc.publish('lines', 'k', 'x', tag => 'ü', id => 'a/1'), txsvc.publish('plain', 'k', 'x');
+		SET txsvc.tenant = 'acme';
+		SELECT txsvc.cancel(txsvc.schedule('plain', 'k', 'x', interval '1 hour', tag => 't', id => 'a/2'))`
+
+	if state := runAs(e, named("SHOP"), shadows+calls); state != "" {
+		t.Errorf("got the SQLSTATE %s", state)
 	}
 }
