@@ -5,10 +5,10 @@ GOVULNCHECK_VERSION := latest
 CYCLONEDX_VERSION := v1.10.0
 MODEL ?= -count 20000
 FUZZTIME ?= 1m
-STAGES ?= e2e first packages tools faults
+STAGES ?= e2e first packages tools counts faults
 
 .DEFAULT_GOAL := help
-.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test spring-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents bench-company bench-surroundings vuln sbom release fuzz tools
+.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test spring-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents bench-company bench-surroundings bench-counts vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -98,6 +98,9 @@ bench-company: ## compare a small installation with one of 1,000 topics and 8 re
 bench-surroundings: ## compare the working tree with the last release behind a pooler or a proxy, at a distance and beside backlogs; BENCH="-surroundings pooler" measures less
 	go build -o bin/bench ./test/bench
 	@PATH="$$(.ci/tools --path):$$PATH" exec bin/bench -surroundings all -rounds 3 -duration 1.5s -backlog 20000 -out bin/surroundings $(BENCH)
+
+bench-counts: ## count PostgreSQL's instructions and the service's allocations for each way of sending; needs Valgrind; COUNTS=-update stores them
+	go test -tags full -count=1 -v ./test/counts -run 'TestCounts$$' $(COUNTS)
 
 vuln: ## check dependencies for known vulnerabilities (needs the Internet)
 	go run golang.org/x/vuln/cmd/govulncheck@$(GOVULNCHECK_VERSION) ./...

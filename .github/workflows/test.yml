@@ -32,7 +32,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stages: [e2e, packages tools, faults]
+        stages: [e2e, packages tools, counts faults]
     container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
     steps:
       - uses: actions/checkout@v7

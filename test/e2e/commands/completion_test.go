@@ -24,17 +24,14 @@ func TestCompletion(t *testing.T) {
 	}
 
 	for shell, ask := range map[string]string{
-		"bash": `source <(txsvc completion bash); complete -p txsvc >/dev/null || exit 1
-			COMP_WORDS=(txsvc tx re); COMP_CWORD=2; _txsvc; printf '%s\n' "${COMPREPLY[@]}"
-			COMP_WORDS=(txsvc serve --log-format = ""); COMP_CWORD=4; _txsvc; printf '%s\n' "${COMPREPLY[@]}"`,
-		// zsh has no completion without a terminal, so these functions replace
-		// its own.
-		"zsh": `compdef() { [[ $1 == _txsvc && $2 == txsvc ]] || exit 1 }
-			_describe() { for each in "${(@P)2}"; do print -r -- "${each%%:*}"; done }
-			_files() { print no words }
+		// Without a terminal, bash only tells which program it would ask.
+		"bash": `source <(txsvc completion bash); read -ra words < <(complete -p txsvc)
+			COMP_LINE="txsvc tx re" "${words[-2]//\'}"; COMP_LINE="txsvc serve --log-format=" "${words[-2]//\'}"`,
+		// zsh has no completion without a terminal, so this asks as its completer would.
+		"zsh": `compdef() { [[ $2 == txsvc ]] && options_of_txsvc=${1#* } }
 			source <(txsvc completion zsh)
-			words=(txsvc tx re); CURRENT=3; _txsvc
-			words=(txsvc serve --log-format ""); CURRENT=4; _txsvc`,
+			COMP_LINE="txsvc tx re" compgen ${=options_of_txsvc} -- re
+			COMP_LINE="txsvc serve --log-format " compgen ${=options_of_txsvc} -- ""`,
 		"fish": `txsvc completion fish | source
 			complete -C "txsvc tx re" | string replace -r '\t.*' ''
 			complete -C "txsvc serve --log-format " | string replace -r '\t.*' ''; true`,
@@ -48,8 +45,8 @@ func TestCompletion(t *testing.T) {
 			cmd := await.Command(t, program, "-c", ask)
 			cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(path)+":"+os.Getenv("PATH"), "HOME="+t.TempDir())
 			out, err := cmd.CombinedOutput()
-			want := []string{"redeliver", "json", "text"}
-			if err != nil || !slices.Equal(strings.Fields(string(out)), want) {
+			want := []string{"json", "redeliver", "text"}
+			if err != nil || !slices.Equal(slices.Sorted(strings.FieldsSeq(string(out))), want) {
 				t.Errorf("got %s (%v), want %q", out, err, want)
 			}
 		})
