@@ -8,7 +8,7 @@ FUZZTIME ?= 1m
 STAGES ?= e2e first packages tools counts faults
 
 .DEFAULT_GOAL := help
-.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test spring-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents bench-company bench-surroundings bench-counts vuln sbom release fuzz tools
+.PHONY: help run test test-all test-long compat upgrade-test release-test spring-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents bench-company bench-surroundings bench-counts vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -34,8 +34,6 @@ test-long: ## test damaged stores, the alerts' incidents, millions of rows, gene
 	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h -p 1 ./test/e2e/manual ./test/e2e/promises -run 'Test(Incidents|RepairAtScale|HoldAtScale)$$'
 	PATH="$$(.ci/tools --path):$$PATH" go test -C test/tools -tags long -count=1 -v -timeout 1h -run 'TestConsoleAtScale$$'
 	$(MAKE) test-all STAGES=unusual
-
-test-quick: test
 
 compat: ## try each supported version of PostgreSQL and RocketMQ under faults, and write docs/compatibility.md; COMPAT="ends|setup" runs only the oldest and newest versions, and the broker setups
 	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./test/e2e/setups -run 'TestCompatibility/($(COMPAT))' -compat-page "$$PWD/docs/compatibility.md"

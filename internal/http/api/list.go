@@ -112,7 +112,7 @@ func (q *listRequest) cursorScope() string {
 		"transactions", tenant, f.Kind, string(f.State), string(f.Delivery), f.Topic, f.ShardKey,
 		f.CreatedAfter.UTC().Format(time.RFC3339Nano), f.CreatedBefore.UTC().Format(time.RFC3339Nano),
 	}
-	if f.Parked != nil { // only then, so that cursors of earlier releases stay valid
+	if f.Parked != nil {
 		fields = append(fields, strconv.FormatBool(*f.Parked))
 	}
 	if f.Scheduled != nil {

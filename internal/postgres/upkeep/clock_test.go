@@ -27,7 +27,7 @@ func TestSetBack(t *testing.T) {
 		commit_log_offset = -1, queue_offset = -1, lease_until = now() + CASE id
 		WHEN 'leased' THEN interval '208 s'
 		WHEN 'paused' THEN interval '230 s'
-		WHEN 'backed-off' THEN interval '29 s'
+		WHEN 'backed-off' THEN interval '9 s'
 		ELSE 'infinity' END`)
 	e.Exec(`INSERT INTO txsvc.producers (prefix, seen_at)
 		VALUES ('dead', now() + interval '200 s'), ('quiet', now() - interval '5 s')`)
@@ -57,7 +57,7 @@ func TestSetBack(t *testing.T) {
 		"a pause":              {`lease_until FROM txsvc.transactions WHERE id = 'paused'`, lease},
 		"a pause that is possible": {
 			`lease_until FROM txsvc.transactions WHERE id = 'backed-off'`,
-			29 * time.Second,
+			9 * time.Second,
 		},
 		"a dead process's sign of life": {`seen_at FROM txsvc.producers WHERE prefix = 'dead'`, 0},
 		"another one": {

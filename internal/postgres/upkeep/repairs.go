@@ -1,8 +1,6 @@
 package upkeep
 
 import (
-	"time"
-
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/stmt"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -14,9 +12,6 @@ type repair struct {
 	sql  string
 	args stmt.Args
 }
-
-// releasedMaxBackoff is the longest pause that a replica of a release gives a row.
-const releasedMaxBackoff = 30 * time.Second
 
 var (
 	repairLeases         = statements.Get("repairLeases")
@@ -31,7 +26,7 @@ var (
 func repairs(db *postgres.DB, limit int) []repair {
 	timing := db.Timing()
 	lease := timing.Lease()
-	longest := max(lease, releasedMaxBackoff, timing.MaxBackoff, timing.EvidenceWait) + jumpTolerance
+	longest := max(lease, timing.MaxBackoff, timing.EvidenceWait) + jumpTolerance
 
 	return []repair{
 		{"leases and pauses of messages", repairLeases, stmt.Args{"lease": lease, "longest": longest, "limit": limit}},

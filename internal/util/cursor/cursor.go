@@ -93,29 +93,16 @@ func (s *Sealer) Open(ctx context.Context, request, text string) (Position, erro
 	b, err := encoding.DecodeString(text)
 	// The decoder ignores line breaks and unused bits, so several texts would
 	// be valid for one cursor.
-	if err != nil || len(b) == 0 || encoding.EncodeToString(b) != text {
+	if err != nil || len(b) == 0 || b[0] != version || encoding.EncodeToString(b) != text {
 		return Position{}, ErrForeign
 	}
 
-	var plain []byte
-	switch b[0] {
-	case version:
-		aead, err := newAEAD(key)
-		if err != nil {
-			return Position{}, err
-		}
-
-		plain, err = aead.Open(nil, nil, b[1:], b[:1])
-		if err != nil || len(plain) < idOffset {
-			return Position{}, ErrForeign
-		}
-	case signedVersion:
-		var valid bool
-		plain, valid = openSigned(key, b)
-		if !valid {
-			return Position{}, ErrForeign
-		}
-	default:
+	aead, err := newAEAD(key)
+	if err != nil {
+		return Position{}, err
+	}
+	plain, err := aead.Open(nil, nil, b[1:], b[:1])
+	if err != nil || len(plain) < idOffset {
 		return Position{}, ErrForeign
 	}
 
@@ -127,8 +114,8 @@ func (s *Sealer) Open(ctx context.Context, request, text string) (Position, erro
 	return Position{At: time.UnixMicro(at).UTC(), ID: string(bytes.TrimRight(plain[idOffset:], "\x00"))}, nil
 }
 
-// newAEAD returns the cipher for cursors. It derives a separate key, because the
-// stored key is also the HMAC key of signed cursors.
+// newAEAD returns the cipher for cursors. It derives its key from the stored
+// one, which can have any length.
 func newAEAD(key []byte) (cipher.AEAD, error) {
 	derived, err := hkdf.Key(sha256.New, key, nil, "txsvc cursor", 32)
 	if err != nil {

@@ -100,23 +100,6 @@ func TestCursorShowsNothing(t *testing.T) {
 	}
 }
 
-// Signed cursors of earlier versions still work.
-func TestSignedCursor(t *testing.T) {
-	const text = "Ab8bNjuDQIDtAAYYov7frRNhY21lL29yZGVyLTFs_Vg9oynrQqhxcUkKFmMs"
-	if got, err := sealerWithKey("k").Open(t.Context(), "kind=a", text); got != position || err != nil {
-		t.Errorf("got %+v, %v, want %+v", got, err, position)
-	}
-	if _, err := sealerWithKey("k").Open(t.Context(), "kind=b", text); !errors.Is(err, cursor.ErrOtherRequest) {
-		t.Errorf("with another request: got %v, want ErrOtherRequest", err)
-	}
-
-	for _, forged := range []string{strings.Replace(text, "Y", "Z", 1), text[:len(text)-4], text[:40]} {
-		if _, err := sealerWithKey("k").Open(t.Context(), "kind=a", forged); !errors.Is(err, cursor.ErrForeign) {
-			t.Errorf("%q: got %v, want ErrForeign", forged, err)
-		}
-	}
-}
-
 func TestCursorWithoutKey(t *testing.T) {
 	errUnavailable := errors.New("away")
 	s := cursor.NewSealer(func(context.Context) ([]byte, error) { return nil, errUnavailable })
