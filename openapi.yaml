@@ -2817,7 +2817,7 @@ components:
             service tries again until the message is delivered. `undeliverable`: the broker refuses this message for good, and it
             is parked until an operator asks for it (`/redeliver`). While `state` is `prepared`: `undecided`, what came of the last
             question to the participant. `result_too_large`: the transaction is
-            committed, and its result, of an earlier version, is too large for an answer.
+            committed, and its stored result is too large for an answer.
           enum: [rejected, abandoned, delayed, undeliverable, undecided, result_too_large]
         message:
           type: string

@@ -139,8 +139,8 @@ func addRoutes(r chi.Router, c *Config) error {
 	r.Get("/console", g.handle(noScope, console.Page))
 	r.Get("/console/{file}", g.handle(noScope, console.File))
 
-	// The kinds' own paths come last, because they replace routes that were
-	// added after the first release.
+	// The kinds' own paths come last, because they replace the routes that
+	// txn.ReservedPath does not protect.
 	for i, kind := range c.Kinds {
 		if kind.Path == "" {
 			continue

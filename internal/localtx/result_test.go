@@ -163,8 +163,7 @@ func TestResultIsTheFirstRow(t *testing.T) {
 	}
 }
 
-// A result that an earlier release has stored is not read if it is larger than
-// the present limit.
+// A stored result is not read if it is larger than the limit.
 func TestResultThatIsTooLargeToRead(t *testing.T) {
 	t.Parallel()
 

@@ -25,7 +25,7 @@ const (
 const propTransactionID = "__transactionId__"
 
 // propMaxOffset is a property that consumers' clients add to each message that
-// they pull. No release has let users set it.
+// they pull. Users cannot set it.
 const propMaxOffset = "MAX_OFFSET"
 
 // Properties returns the properties that half messages and normal ones have in

@@ -226,7 +226,7 @@ func TestAnotherSelector(t *testing.T) {
 
 	store := newStore(t)
 	queues := list("a", 0, 1, 2, 3)
-	// From a release that did not record selectors.
+	// A list that is stored without its selector.
 	if _, err := store.AcceptFirst(t.Context(), "orders", queues, ""); err != nil {
 		t.Fatal(err)
 	}

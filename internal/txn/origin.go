@@ -6,7 +6,7 @@ import "context"
 // was written. The present configuration may differ in every way.
 type Origin struct {
 	Path        string // the kind's own path; empty: it had none
-	PathUnknown bool   // an earlier release has written the row, without a path
+	PathUnknown bool   // the column path of the row is NULL
 	WasPrepared bool   // the kind was external, and the transaction has been decided
 }
 

@@ -73,9 +73,8 @@ func ReservedNames() (names, prefixes []string) {
 	return slices.Sorted(maps.Keys(reservedNames)), prefixes
 }
 
-// reservedPaths are the paths that the first release kept for the API, with all
-// paths below them. The list must not grow, because users' kinds may have any
-// other path.
+// reservedPaths are the API's paths that no kind can have, with all paths below
+// them. The list must not grow, because users' kinds may have any other path.
 var reservedPaths = []string{"/v1/transactions", "/v1/messages", "/v1/routes", "/v1/topics", "/v1/kinds"}
 
 // ReservedPath returns the API's path that keeps a kind from having this path, or "".

@@ -182,7 +182,7 @@
       </dependencies>
     </profile>
 
-    <!-- Only the test that the first release of the library can compile. -->
+    <!-- Only the test that compiles against each released jar. -->
     <profile>
       <id>released</id>
       <properties>

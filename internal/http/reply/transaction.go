@@ -119,7 +119,7 @@ func appendContent(b []byte, t *txn.Transaction) []byte {
 }
 
 // appendDelivery appends the field delivery, and deliver_at if the message was
-// scheduled. Released clients know no delivery "scheduled", so that is pending.
+// scheduled. The API has no delivery "scheduled", so that is pending.
 func appendDelivery(b []byte, delivery txn.Delivery, deliverAt time.Time) []byte {
 	if delivery == txn.DeliveryScheduled {
 		delivery = txn.DeliveryPending

@@ -101,8 +101,8 @@ func TestClaimOutboxIsBoundedInBytes(t *testing.T) {
 	}
 }
 
-// For a kind with body: result, the body is the result. It is null in a row of an
-// earlier release that has none.
+// For a kind with body: result, the body is the result. It is null in a row
+// without a result.
 func TestBodyIsTheResult(t *testing.T) {
 	t.Parallel()
 	e := setup(t, pgtest.WithProgram("some", pgtest.SQL(t, `SELECT 'ü' AS a, 1 AS n`)),

@@ -38,9 +38,8 @@ p.keys, p.properties, p.uniq_key, p.created_at, p.ordered
 
 
 -- name: selectRow
--- Rows of earlier releases can have results above @max_result bytes. The statement
--- returns only their size, because reading such a result would take several times
--- its size in memory.
+-- Of a result above @max_result bytes, the statement returns only the size, because
+-- reading such a result would take several times its size in memory.
 SELECT {row_columns},
     keys,
     properties,

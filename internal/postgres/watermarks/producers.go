@@ -273,8 +273,8 @@ func (s *Producers) recover(ctx context.Context) error {
 }
 
 // OwnHalf reports whether a half message belongs to a process that works on
-// this database. Processes of old releases did not register, but rows name
-// their half messages.
+// this database. A row can name the half message even if txsvc.producers lacks
+// its process.
 func (s *Producers) OwnHalf(ctx context.Context, id, uniqKey string) (bool, error) {
 	if s.isSelf(uniqKey) {
 		return true, nil

@@ -12,9 +12,9 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Rows that were written at version 20 of the database schema have a hash of
-// the request's raw bytes instead of a Fingerprint. The length tells which one
-// a row has.
+// A row can have a hash of the request's raw bytes instead of a Fingerprint. The
+// length tells which one it has. No migration can convert such a hash, because
+// the request is not stored.
 
 // isByteHash reports whether f is a hash of raw bytes, as byteHash computes it.
 func isByteHash(f txn.Fingerprint) bool { return len(f) == sha256.Size }
@@ -24,7 +24,7 @@ func isByteHash(f txn.Fingerprint) bool { return len(f) == sha256.Size }
 // hash of t, byteHashFor returns that one. The payload must have the same
 // bytes, because only their hash is stored.
 func byteHashFor(r *txn.Request, kind *txn.Kind, t *txn.Transaction) txn.Fingerprint {
-	if r.Tenant != "" || r.ExpiresAfter != 0 || r.CheckAfter != 0 { // schema 20 had none of these
+	if r.Tenant != "" || r.ExpiresAfter != 0 || r.CheckAfter != 0 { // no request with a byte hash has these
 		return nil
 	}
 

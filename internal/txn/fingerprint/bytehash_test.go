@@ -7,8 +7,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// TestByteHash: a repeated request matches a row from version 20 of the
-// database schema, even if it spells out defaults or leaves out nulls.
+// TestByteHash: a repeated request matches a row with a hash of the
+// raw bytes, even if it spells out defaults or leaves out nulls.
 func TestByteHash(t *testing.T) {
 	kind := &txn.Kind{Name: "k", Tag: "created"}
 	stored := txn.Request{

@@ -21,8 +21,8 @@ func (s *Service) ReplayOr(ctx context.Context, r txn.Request, refusal error) (*
 		return nil, refusal
 	}
 
-	// No configuration accepts a malformed request, but an earlier release may
-	// have. So only a stored answer replaces its refusal.
+	// No configuration accepts a malformed request, but a row may still have
+	// its hash. So only a stored answer replaces its refusal.
 	t, err := s.replayRefused(ctx, r, refusal)
 	if err != nil && !isFinalRejection(err) && r.IsMalformed() {
 		return nil, refusal

@@ -1,6 +1,6 @@
 -- The invariants of the states that docs/internals/storage.md describes. They
--- hold after each commit, also beside replicas of the releases. The result has a
--- line for each broken rule: its name, the number of rows, and one of the rows.
+-- hold after each commit. The result has a line for each broken rule: its name, the
+-- number of rows, and one of the rows.
 --
 -- This text shares nothing with the service's statements, so that it repeats
 -- none of their mistakes.

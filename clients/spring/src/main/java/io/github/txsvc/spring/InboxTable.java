@@ -55,7 +55,7 @@ final class InboxTable {
   /**
    * Records a message that has an id, and reports whether the message is new. The rows are those
    * of txsvc_inbox.is_new, which inbox.sql explains. That function is not called, because MySQL
-   * lacks it, and so does an inbox that was loaded from an earlier release.
+   * lacks it, and the library needs only the table.
    */
   boolean record(String group, Received message) {
     boolean newId = insert(group, message.topic, message.id);
