@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -55,7 +56,7 @@ func open(url, role string, notify func(string)) (*sql.DB, error) {
 // warningHandler passes the server's warnings to notify.
 func warningHandler(notify func(string)) pgconn.NoticeHandler {
 	return func(_ *pgconn.PgConn, n *pgconn.Notice) {
-		if n.SeverityUnlocalized == "WARNING" {
+		if n.SeverityUnlocalized == "WARNING" && !strings.HasPrefix(n.Message, missingRoleWarning) {
 			notify(n.Message)
 		}
 	}

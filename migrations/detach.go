@@ -36,7 +36,7 @@ const detach = `
 	DELETE FROM txsvc.transactions WHERE state = 'prepared';
 	UPDATE txsvc.transactions SET delivery = 'none', delivered_at = NULL, lease_until = NULL, last_error = NULL,
 		decided_at = coalesce(decided_at, now()) WHERE delivery <> 'none';
-	UPDATE txsvc.senders
+	UPDATE txsvc.sending
 		SET seqs = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL
 		WHERE seqs IS NOT NULL;
 	TRUNCATE txsvc.published, txsvc.prepared, txsvc.producers, txsvc.visible, txsvc.brokers, txsvc.losses,

@@ -106,7 +106,7 @@ func TestDumpRightsStayNarrow(t *testing.T) {
 	if got := s.dumped("analyst", false); !slices.Contains(got, "api_keys") {
 		t.Errorf("got the unreadable objects %q, want api_keys among them", got)
 	}
-	if got, want := s.dumped("noinherit", true), []string{"senders", "sending", "topic_queues"}; !slices.Equal(got, want) {
+	if got, want := s.dumped("noinherit", true), []string{"sending", "topic_queues"}; !slices.Equal(got, want) {
 		t.Errorf("got the readable objects %q, want %q", got, want)
 	}
 }

@@ -30,7 +30,7 @@ func TestReleasedGrants(t *testing.T) {
 
 	up(t, database, migrations.Core)
 
-	for _, role := range []string{"SERVICE", "SHOP", "txsvc_publisher"} {
+	for _, role := range []string{"SERVICE", "SHOP"} {
 		execSQL(t, database, withRoleNames(`SET ROLE `+role+`; SET txsvc.tenant = 'acme';
 			SELECT txsvc.publish('t', n::text, 'x') FROM generate_series(1, 100) n`))
 	}

@@ -65,9 +65,6 @@ func UpTelling(ctx context.Context, url string, notify func(string), sets ...Set
 		if err := removeSchemaFromPath(ctx, as.user); err != nil {
 			return err
 		}
-		if _, err := as.user.ExecContext(ctx, createPublisherRole); err != nil {
-			return fmt.Errorf("creating the role txsvc_publisher: %w", err)
-		}
 
 		for _, set := range sets {
 			if err := applySet(ctx, as, set, notify); err != nil {
@@ -104,6 +101,10 @@ func applySet(ctx context.Context, as logins, set Set, notify func(string)) erro
 	}
 
 	err = retryOnLockTimeout(ctx, as.user, notify, func() error {
+		if err := markWithoutPublishers(ctx, db, set); err != nil {
+			return err
+		}
+
 		_, err := provider.Up(ctx)
 		return err
 	})

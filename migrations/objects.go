@@ -105,7 +105,7 @@ func changesOf(s string) (changes []change) {
 
 	if removePattern.MatchString(s) {
 		for _, name := range qualifiedNamePattern.FindAllString(s, -1) {
-			changes = append(changes, change{object: name, removes: true})
+			changes = append(changes, change{object: name, removes: true}, change{object: name + "_pkey", removes: true})
 		}
 		return changes
 	}

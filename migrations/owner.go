@@ -157,16 +157,6 @@ func describeMisowned(ctx context.Context, db *sql.DB) (string, error) {
 		all[0].name, all[0].role), nil
 }
 
-// createPublisherRole does for migration 90 what the owner may have no right to do.
-const createPublisherRole = `DO $$
-BEGIN
-	IF to_regrole('txsvc_publisher') IS NULL
-			AND NOT EXISTS (SELECT FROM pg_proc WHERE pronamespace = 'txsvc'::regnamespace AND proname = 'publish') THEN
-		CREATE ROLE txsvc_publisher NOLOGIN;
-	END IF;
-EXCEPTION WHEN duplicate_object OR unique_violation OR insufficient_privilege THEN NULL;
-END $$`
-
 // logins are the two roles that migrate.
 type logins struct {
 	user  *sql.DB

@@ -172,7 +172,7 @@ CREATE TABLE txsvc.prepared (
     asked integer NOT NULL DEFAULT 0,
     answer text,
     holds bigint,
-    expiry_rule text,
+    expiry_rule text DEFAULT 'if_unknown'::text,
     CONSTRAINT prepared_pkey PRIMARY KEY (id)
 );
 ALTER TABLE txsvc.prepared SET (
@@ -186,7 +186,6 @@ CREATE UNIQUE INDEX prepared_holds ON txsvc.prepared USING btree (holds)
 CREATE TABLE txsvc.producers (
     prefix text COLLATE "C" NOT NULL,
     seen_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
-    format integer NOT NULL DEFAULT 1,
     visible_before timestamp with time zone,
     ended_before timestamp with time zone,
     ceiling timestamp with time zone,
@@ -260,26 +259,6 @@ CREATE TABLE txsvc.retired_brokers (
     CONSTRAINT retired_brokers_pkey PRIMARY KEY (broker)
 );
 
-CREATE TABLE txsvc.senders (
-    topic text COLLATE "C" NOT NULL,
-    sender text,
-    until timestamp with time zone,
-    seqs bigint[],
-    routes integer[],
-    brokers text[],
-    queues integer[],
-    selectors text[],
-    reasons text[],
-    CONSTRAINT senders_pkey PRIMARY KEY (topic)
-);
-ALTER TABLE txsvc.senders ALTER routes SET STORAGE EXTERNAL;
-ALTER TABLE txsvc.senders ALTER seqs SET STORAGE EXTERNAL;
-ALTER TABLE txsvc.senders SET (
-    autovacuum_vacuum_scale_factor=0,
-    autovacuum_vacuum_threshold=1000,
-    fillfactor=50
-);
-
 CREATE TABLE txsvc.sending (
     topic text COLLATE "C" NOT NULL,
     sender text,
@@ -300,7 +279,6 @@ ALTER TABLE txsvc.sending SET (
     autovacuum_vacuum_threshold=1000,
     fillfactor=50
 );
-ALTER TABLE txsvc.sending INHERIT txsvc.senders;
 
 CREATE TABLE txsvc.tenants (
     name text COLLATE "C" NOT NULL,
@@ -681,75 +659,6 @@ AS '
 ';
 
 CALL txsvc.run_escaped('
-CREATE OR REPLACE FUNCTION txsvc.check_labels(shard_key text, body bytea, tag text, keys text[], properties jsonb, id text)
- RETURNS void
- LANGUAGE plpgsql
- STABLE
- SET search_path TO ''pg_catalog'', ''pg_temp''
-AS $function$
-#variable_conflict use_variable
-DECLARE
-    -- The separators of a message''s properties. (PostgreSQL''s text cannot have a zero.)
-    separators CONSTANT text := ''['' || chr(1) || chr(2) || '']'';
-    size       integer := octet_length(shard_key) + coalesce(octet_length(id), 32);
-    entry      record;
-    wrong      text;
-BEGIN
-    IF tag IS NOT NULL THEN
-        size := size + octet_length(tag);
-        IF octet_length(tag) > 127 THEN
-            RAISE EXCEPTION ''txsvc.publish: tag has !0025 bytes, at most 127 are allowed'', octet_length(tag) USING ERRCODE = ''TX023'';
-        ELSIF strpos(tag, ''||'') > 0 OR tag ~ ''^!005Cs|!005Cs$'' OR tag = ''*'' OR tag ~ separators THEN
-            RAISE EXCEPTION ''txsvc.publish: tag must not contain ||, U+0001 or U+0002, begin or end with a space, or be *: consumers could not subscribe to it''
-                USING ERRCODE = ''TX023'';
-        END IF;
-    END IF;
-    IF keys IS NOT NULL THEN
-        FOR entry IN SELECT key, n FROM unnest(keys) WITH ORDINALITY AS k (key, n) LOOP
-            IF coalesce(entry.key, '''') = '''' OR entry.key ~ ''[ !005Ct!005Cr!005Cn]'' OR entry.key ~ separators THEN
-                RAISE EXCEPTION ''txsvc.publish: keys[!0025] must not be null or empty, or contain spaces, U+0001 or U+0002: RocketMQ separates keys with spaces'', entry.n
-                    USING ERRCODE = ''TX024'';
-            END IF;
-            size := size + octet_length(entry.key) + 1;
-        END LOOP;
-    END IF;
-    IF properties IS NOT NULL THEN
-        IF jsonb_typeof(properties) <> ''object'' THEN
-            RAISE EXCEPTION ''txsvc.publish: properties must be a JSON object'' USING ERRCODE = ''TX025'';
-        END IF;
-        FOR entry IN SELECT key AS name, value, value #>> ''!007B}'' AS text FROM jsonb_each(properties) LOOP
-            wrong := CASE
-                WHEN entry.name = '''' THEN ''a property needs a name''
-                WHEN entry.name = ANY (''!007BKEYS,TAGS,DELAY,SHARDING_KEY,TX_ID,TX_KIND,TX_PARENT,traceparent,TRAN_MSG,PGROUP,REAL_TOPIC,REAL_QID,REAL_QUEUE_ID,
-                    TRAN_PREPARED_QUEUE_OFFSET,TRANSACTION_ID,TRANSACTION_CHECK_TIMES,CHECK_IMMUNITY_TIME_IN_SECONDS,TRANS_OFFSET,WAIT,UNIQ_KEY,_KEYS,
-                    EXTEND_UNIQ_INFO,DUP_INFO,BUYER_ID,MIN_OFFSET,MAX_OFFSET,RECONSUME_TIME,MAX_RECONSUME_TIMES,RETRY_TOPIC,ORIGIN_MESSAGE_ID,ORIGIN_GROUP,
-                    CONSUME_START_TIME,1ST_POP_TIME,CORRELATION_ID,REPLY_TO_CLIENT,TTL,ARRIVE_TIME,PUSH_REPLY_TIME,TRACE_ON,TRACE_CONTEXT,MSG_REGION,MSG_TYPE,
-                    PROPERTY_MESSAGE_TYPE,INSTANCE_ID,TRANSIENT_GROUP_CONFIG,LITE_TOPIC,BORN_HOST,BORN_TIMESTAMP,CLUSTER,TRANSFER_FLAG,CORRECTION_FLAG,MQ2_FLAG,
-                    PROPERTY_FORWARD_QUEUE_ID,REDIRECT,CRC32,E_T}''::text[])
-                    OR entry.name ~ ''^(__|_SYS_|RMQ_SYS_|TIMER_|INNER_|POP_CK|DLQ_ORIGIN_)'' THEN ''the name is reserved: RocketMQ or txsvc uses it''
-                WHEN jsonb_typeof(entry.value) <> ''string'' THEN ''must be a string''
-                WHEN entry.text = '''' THEN ''must not be empty: RocketMQ drops properties without a value''
-                WHEN entry.name ~ separators OR entry.text ~ separators THEN ''must not contain the characters U+0001 or U+0002''
-            END;
-            IF wrong IS NOT NULL THEN
-                RAISE EXCEPTION ''txsvc.publish: properties.!0025: !0025'', left(entry.name, 100), wrong USING ERRCODE = ''TX025'';
-            END IF;
-            size := size + octet_length(entry.name) + octet_length(entry.text) + 2;
-        END LOOP;
-    END IF;
-    IF id IS NOT NULL AND (id = '''' OR octet_length(id) > 255 OR id IN (''.'', ''..'') OR id !0021~ ''^[!0021-~]+$'') THEN
-        RAISE EXCEPTION ''txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..'' USING ERRCODE = ''TX027'';
-    END IF;
-    IF size > 30719 THEN
-        RAISE EXCEPTION ''txsvc.publish: properties, keys, tag, id and shard_key have !0025 bytes together, at most 30719 are allowed'', size USING ERRCODE = ''TX025'';
-    ELSIF size + octet_length(body) > 4192256 THEN
-        RAISE EXCEPTION ''txsvc.publish: body has !0025 bytes, with its properties !0025: RocketMQ accepts 4192256'', octet_length(body), size + octet_length(body)
-            USING ERRCODE = ''TX026'';
-    END IF;
-END $function$;
-');
-
-CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.check_message(shard_key text, body bytea, tag text, keys text[], properties jsonb, selector_arg jsonb, id text, parent text)
  RETURNS void
  LANGUAGE plpgsql
@@ -1009,12 +918,17 @@ BEGIN
             USING ERRCODE = ''invalid_parameter_value'';
     END IF;
 
-    INSERT INTO txsvc.senders (topic) VALUES (topic) ON CONFLICT DO NOTHING;
     INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
         VALUES (topic, ordered,
             coalesce(''!007B"type":"java_hash","key_type":"'' || key_type || ''"}'', ''!007B"type":"hash"}''),
             txsvc.key_lock(-3750763034362895579, chr(length(topic)) || topic))
         ON CONFLICT DO NOTHING;
+
+    -- The new row keeps other sessions from adding the batch lease, too. A retired
+    -- topic still has its batch lease.
+    IF FOUND AND NOT EXISTS (SELECT FROM txsvc.sending s WHERE s.topic = declare_topic.topic) THEN
+        INSERT INTO txsvc.sending (topic) VALUES (topic);
+    END IF;
 END $function$;
 ');
 
@@ -1671,7 +1585,7 @@ BEGIN
             (SELECT last_value + is_called::int FROM txsvc.revivals));
 END ';
 
-CREATE OR REPLACE FUNCTION txsvc.save_settings(resets_all boolean, names text[] DEFAULT '{}'::text[])
+CREATE OR REPLACE FUNCTION txsvc.save_settings(resets_all boolean, names text[])
  RETURNS void
  LANGUAGE plpgsql
 AS '
@@ -1861,18 +1775,6 @@ BEGIN
         SELECT n.topic, CASE WHEN n.busy THEN n.until END FROM newest n;
 END ';
 
-CREATE OR REPLACE FUNCTION txsvc.skip_known_sender()
- RETURNS trigger
- LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS '
-BEGIN
-    IF EXISTS (SELECT FROM txsvc.senders WHERE topic = NEW.topic) THEN
-        RETURN NULL;
-    END IF;
-    RETURN NEW;
-END ';
-
 CREATE OR REPLACE FUNCTION txsvc.swap_cancel_marker(message text, marked boolean)
  RETURNS boolean
  LANGUAGE plpgsql
@@ -1964,7 +1866,7 @@ CREATE VIEW txsvc.current AS
             WHEN delivery <> 'tracked'::text THEN delivery
             WHEN (EXISTS ( SELECT
                FROM txsvc.producers p
-              WHERE p.prefix = "left"(t.uniq_key, 20) AND t.created_at >= p.visible_before AND (t.created_at >= COALESCE(p.passed_before, p.visible_before) OR (t.created_at = ANY (p.exceptions))))) THEN 'pending'::text
+              WHERE p.prefix = "left"(t.uniq_key, 20) AND t.created_at >= p.visible_before AND (t.created_at >= p.passed_before OR (t.created_at = ANY (p.exceptions))))) THEN 'pending'::text
             ELSE 'delivered'::text
         END AS delivery,
     shard_key,
@@ -2042,14 +1944,14 @@ CREATE VIEW txsvc.unsent AS
             t.shard_key,
             NULLIF(t.tag, ''::text) AS "nullif",
             t.body,
-            NULL::timestamp with time zone,
+            NULL::timestamp with time zone AS timestamptz,
             t.tenant,
             t.created_at,
             t.keys,
             t.properties
            FROM txsvc.producers p
              JOIN txsvc.transactions t ON "left"(t.uniq_key, 20) = p.prefix AND t.created_at >= p.visible_before
-          WHERE t.delivery = 'tracked'::text AND (t.created_at >= COALESCE(p.passed_before, p.visible_before) OR (t.created_at = ANY (p.exceptions)))) m;
+          WHERE t.delivery = 'tracked'::text AND (t.created_at >= p.passed_before OR (t.created_at = ANY (p.exceptions)))) m;
 
 --
 -- Triggers
@@ -2060,9 +1962,6 @@ CREATE TRIGGER protect_audit AFTER DELETE OR UPDATE ON txsvc.audit
 
 CREATE TRIGGER trim_history AFTER INSERT ON txsvc.history
     FOR EACH ROW EXECUTE FUNCTION txsvc.trim_history();
-
-CREATE TRIGGER skip_known_sender BEFORE INSERT ON txsvc.senders
-    FOR EACH ROW EXECUTE FUNCTION txsvc.skip_known_sender();
 
 CREATE TRIGGER count_revival AFTER UPDATE OF delivery, lease_until, deliver_at ON txsvc.transactions
     FOR EACH ROW WHEN (new.delivery = 'pending'::text AND (old.delivery <> 'pending'::text AND new.seq = old.seq OR new.lease_until < (clock_timestamp() - '00:00:03'::interval)) OR new.deliver_at < old.deliver_at) EXECUTE FUNCTION txsvc.count_revival();
@@ -2080,8 +1979,6 @@ REVOKE EXECUTE ON FUNCTION txsvc.apply_binding(name, text, text, text) FROM PUBL
 REVOKE EXECUTE ON FUNCTION txsvc.cancel_row(name, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.cancel_setting(text) FROM PUBLIC;
-
-REVOKE EXECUTE ON FUNCTION txsvc.check_labels(text, bytea, text, text[], jsonb, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.check_message(text, bytea, text, text[], jsonb, jsonb, text, text) FROM PUBLIC;
 
@@ -2141,16 +2038,6 @@ REVOKE EXECUTE ON FUNCTION txsvc.was_bound(name) FROM PUBLIC;
 
 DROP PROCEDURE txsvc.run_escaped;
 
-DO '
-BEGIN
-    BEGIN
-        CREATE ROLE txsvc_publisher NOLOGIN;
-    EXCEPTION WHEN duplicate_object OR unique_violation OR insufficient_privilege THEN
-        NULL;
-    END;
-    PERFORM txsvc.grant_publish(rolname) FROM pg_catalog.pg_roles WHERE rolname = ''txsvc_publisher'';
-END';
-
 --
 -- Rows
 --
@@ -2158,6 +2045,6 @@ END';
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143,144,145,146,147]), true;
+    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143,144,145,146,147,148,149,150,151]), true;
 
 RESET check_function_bodies;

@@ -1,6 +1,7 @@
 package migrations_test
 
 import (
+	"crypto/rand"
 	_ "embed"
 	"flag"
 	"fmt"
@@ -47,20 +48,9 @@ CREATE PROCEDURE txsvc.run_escaped(statement text) LANGUAGE plpgsql
 AS 'BEGIN EXECUTE pg_catalog.unistr(pg_catalog.replace(statement, ''!'', pg_catalog.chr(92))); END';
 `
 
-// schemaFooter takes the versions of the migrations. It grants the rights of
-// txsvc_publisher itself, because the loading role may be unable to create roles.
+// schemaFooter takes the versions of the migrations.
 const schemaFooter = `
 DROP PROCEDURE txsvc.run_escaped;
-
-DO '
-BEGIN
-    BEGIN
-        CREATE ROLE txsvc_publisher NOLOGIN;
-    EXCEPTION WHEN duplicate_object OR unique_violation OR insufficient_privilege THEN
-        NULL;
-    END;
-    PERFORM txsvc.grant_publish(rolname) FROM pg_catalog.pg_roles WHERE rolname = ''txsvc_publisher'';
-END';
 
 --
 -- Rows
@@ -121,8 +111,10 @@ func TestSchemaFileLoads(t *testing.T) {
 		t.Errorf("(-file +database)\n%s", diff)
 	}
 
-	const publish = `SELECT txsvc.declare_topic('orders', ordered => true);
-		SET ROLE txsvc_publisher;
+	role := "shop_" + strings.ToLower(rand.Text())
+	publish := `CREATE ROLE ` + role + `;
+		SELECT txsvc.declare_topic('orders', ordered => true), txsvc.grant_publish('` + role + `');
+		SET ROLE ` + role + `;
 		SELECT txsvc.publish('orders', 'k', 'x'), txsvc.cancel(txsvc.schedule('orders', 'k', 'x', interval '1 hour'))`
 	if _, err := connect(t, url).Exec(t.Context(), publish); err != nil {
 		t.Errorf("publishing: %v", err)

@@ -183,5 +183,5 @@ var ownNames = sync.OnceValues(func() ([]string, error) {
 		return nil, errors.Join(err, errors.New("the migrations create nothing"))
 	}
 
-	return names, nil
+	return append(names, "without_publishers"), nil // see markWithoutPublishers
 })

@@ -147,7 +147,7 @@ func (m *Message) toInternal(id, shardKey string, q txn.Queue) txn.Message {
 		Properties:  properties,
 		Body:        m.Body,
 		Queue:       q,
-		Traceparent: trace,
+		Traceparent: txn.CarriedTrace(trace),
 		DelayLevel:  m.DelayLevel,
 		DeliverAt:   m.DeliverAt,
 	}

@@ -50,7 +50,6 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 	rights := doctor.Rights{
 		Role:              facts.Role,
 		WritableTables:    facts.Surplus,
-		Publishers:        facts.Publishers,
 		BlockedPublishers: facts.BlockedPublishers,
 	}
 	e.report.Add(rights.Judge()...)

@@ -27,7 +27,6 @@ type Inspection struct {
 	Pool              int      // connections that this process may open
 	Missing           []string // privileges that the role lacks in the schema txsvc, such as "UPDATE on transactions"
 	Surplus           []string // tables that the service only reads, and that the role can change without owning them
-	Publishers        []string // roles that can publish here because they are members of txsvc_publisher
 	BlockedPublishers []string // roles that may call txsvc.publish, and not the function behind it
 	Passive           string   // why a replica stays passive here; empty: it does not
 	ClockAhead        time.Duration
@@ -76,7 +75,7 @@ func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
 		i.Missing, err = pgx.CollectRows(rows, pgx.RowTo[string])
 	}
 	if err == nil {
-		err = db.pool.QueryRow(ctx, inspectSurplus).Scan(&i.Surplus, &i.Publishers, &i.BlockedPublishers)
+		err = db.pool.QueryRow(ctx, inspectSurplus).Scan(&i.Surplus, &i.BlockedPublishers)
 	}
 	if err != nil && !sessions.IsDenied(err) { // ReadHealth names the hidden catalogs
 		return nil, fmt.Errorf("reading the role's rights: %w", err)

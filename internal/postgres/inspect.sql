@@ -30,16 +30,6 @@ SELECT
             AND has_table_privilege(oid, 'INSERT, UPDATE, DELETE, TRUNCATE') AND NOT pg_has_role(relowner, 'USAGE')
         ORDER BY 1),
 
-    -- Inspection.Publishers. From PostgreSQL 16 on, the creator of a role is its
-    -- member, but without the options that let it use the role's rights.
-    ARRAY(SELECT DISTINCT pg_get_userbyid(m.member)::text FROM pg_auth_members m
-        WHERE m.roleid = to_regrole('txsvc_publisher')
-            AND NOT to_jsonb(m) @> '{"inherit_option": false, "set_option": false}'
-            AND EXISTS (SELECT FROM pg_proc p WHERE p.pronamespace = to_regnamespace('txsvc') AND p.proname = 'publish'
-                AND has_function_privilege(m.roleid, p.oid, 'EXECUTE')
-                AND has_schema_privilege(m.roleid, p.pronamespace, 'USAGE'))
-        ORDER BY 1),
-
     -- Inspection.BlockedPublishers
     ARRAY(SELECT DISTINCT pg_get_userbyid(a.grantee)::text FROM pg_proc p, aclexplode(p.proacl) a, pg_proc behind
         WHERE p.pronamespace = to_regnamespace('txsvc') AND p.proname = 'publish' AND a.grantee <> 0

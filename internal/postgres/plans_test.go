@@ -68,9 +68,9 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 				e.Exec(tc.after)
 			}
 
-			e.Exec(`INSERT INTO txsvc.producers (prefix, format, seen_at, visible_before, passed_before,
+			e.Exec(`INSERT INTO txsvc.producers (prefix, seen_at, visible_before, passed_before,
 				exceptions, ended_before, ceiling)
-				SELECT $1, 2, now() - interval '1 min', at - interval '30 ms', at - interval '10 ms',
+				SELECT $1, now() - interval '1 min', at - interval '30 ms', at - interval '10 ms',
 					ARRAY[at - interval '30 ms'], at, at + interval '2 s'
 				FROM (SELECT max(created_at) AS at FROM txsvc.transactions) AS m`, prefix)
 

@@ -54,10 +54,8 @@ func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties
 
 	add(PropTxID, m.TxID)
 	add(PropTxKind, m.Kind)
-	if !txn.HasSeparator(m.Parent) { // rows of earlier releases may have any parent and any trace context
-		add(propTxParent, m.Parent)
-	}
-	add(PropTraceparent, m.Trace())
+	add(propTxParent, m.Parent)
+	add(PropTraceparent, m.Traceparent)
 
 	if len(m.Properties) > 0 { // sorting allocates even for an empty map
 		for _, name := range slices.Sorted(maps.Keys(m.Properties)) {

@@ -287,7 +287,6 @@ func (g *generation) startLoops(ctx context.Context) {
 	run(background, g.store.Marks.Write)
 	run(background, g.store.Clock.Run)
 	run(background, g.sequences.Run)
-	run(background, func(ctx context.Context) { g.store.Unpark(ctx, g.log) })
 
 	run(tracking, g.store.KeepTrack)
 	run(tracking, g.store.Log.Write)

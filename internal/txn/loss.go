@@ -66,12 +66,13 @@ func (u UnreadableQueue) String() string {
 
 // GroupAhead is a consumer group that may be beyond the truncation of a queue.
 // The broker gives the offsets from there on out again, so the group can skip
-// new messages. It is stored as JSON, so its keys must not change.
+// new messages. It is stored as JSON, so a
+// new name of a field needs a migration.
 type GroupAhead struct {
 	Group, Topic     string
 	Queue            Queue
 	Offset           int64
-	TruncationOffset int64  `json:"Cut"`
+	TruncationOffset int64
 	Reason           string // why the service has not moved the group
 	Command          string // moves the group back
 }

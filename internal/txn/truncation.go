@@ -3,8 +3,8 @@ package txn
 import "time"
 
 // This file has what a loss records about queues and consumer groups. The
-// transitions are in internal/delivery/repair/states.go, and the stored form is
-// in truncationjson.go.
+// transitions are in internal/delivery/repair/states.go. txsvc.losses stores these
+// types as JSON, so a new name of a field or a state needs a migration.
 
 // Truncation is the offset in a queue at which a new incarnation of its broker
 // began. The earlier incarnation may have had other messages from there on.

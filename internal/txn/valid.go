@@ -168,7 +168,7 @@ func (m *Message) propertiesSize(l Limits) (int, *FieldError) {
 	longParent := max(0, len(m.Parent)-MaxFullIDLength) // ownPropertiesSize has room for the id of a transaction
 	size := len(m.TxID) + storedSize(m.ShardKey) + storedSize(m.Tag) + keys + propertiesSize + longParent
 	if l.library {
-		size += len(m.Trace()) // ownPropertiesSize has room for it, and brokerPropertiesSize has not
+		size += len(m.Traceparent) // ownPropertiesSize has room for it, and brokerPropertiesSize has not
 	}
 	if size <= l.properties {
 		return size, nil
@@ -209,15 +209,15 @@ func storedSize(text string) int {
 	return len(string([]rune(text)))
 }
 
-// Trace returns the trace context that the message carries. It is empty if
-// Traceparent is too long or is not printable ASCII, because a bad trace
-// context must never stop a message.
-func (m *Message) Trace() string {
-	if len(m.Traceparent) > maxTraceSize ||
-		strings.ContainsFunc(m.Traceparent, func(r rune) bool { return r < ' ' || r > '~' }) {
+// CarriedTrace returns the trace context if a message can carry it, and "" if it
+// is too long or is not printable ASCII. A bad trace context must never stop a
+// message.
+func CarriedTrace(traceparent string) string {
+	if len(traceparent) > maxTraceSize ||
+		strings.ContainsFunc(traceparent, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return ""
 	}
-	return m.Traceparent
+	return traceparent
 }
 
 // CheckProxied returns the reasons for which a proxy refuses a message that
@@ -257,7 +257,7 @@ func (m *Message) CheckProxied() []FieldError {
 
 // TraceFitsProxy reports whether a proxy has room for the trace context. If
 // not, the message goes without it.
-func (m *Message) TraceFitsProxy() bool { return m.fitsProxy(m.Trace()) }
+func (m *Message) TraceFitsProxy() bool { return m.fitsProxy(m.Traceparent) }
 
 // fitsProxy counts the properties as a proxy does, with those that the service adds.
 func (m *Message) fitsProxy(trace string) bool {
@@ -409,13 +409,13 @@ func (c *checker) properties(properties map[string]string) {
 // refuses \x00, which PostgreSQL's text cannot hold.
 func (c *checker) text(pointer, text string) {
 	switch {
-	case c.library && HasSeparator(text):
+	case c.library && hasSeparator(text):
 		c.add(pointer, "must not contain the characters U+0001 or U+0002")
 	case !c.library && strings.ContainsAny(text, "\x00\x01\x02"):
 		c.add(pointer, "must not contain the characters U+0000, U+0001 or U+0002")
 	}
 }
 
-// HasSeparator reports whether a text has one of the characters that separate
+// hasSeparator reports whether a text has one of the characters that separate
 // the properties of a message.
-func HasSeparator(text string) bool { return strings.ContainsAny(text, "\x01\x02") }
+func hasSeparator(text string) bool { return strings.ContainsAny(text, "\x01\x02") }

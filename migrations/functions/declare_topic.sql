@@ -15,12 +15,17 @@ BEGIN
             USING ERRCODE = 'invalid_parameter_value';
     END IF;
 
-    INSERT INTO txsvc.senders (topic) VALUES (topic) ON CONFLICT DO NOTHING;
     INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
         VALUES (topic, ordered,
             coalesce('{"type":"java_hash","key_type":"' || key_type || '"}', '{"type":"hash"}'),
             txsvc.key_lock(-3750763034362895579, chr(length(topic)) || topic))
         ON CONFLICT DO NOTHING;
+
+    -- The new row keeps other sessions from adding the batch lease, too. A retired
+    -- topic still has its batch lease.
+    IF FOUND AND NOT EXISTS (SELECT FROM txsvc.sending s WHERE s.topic = declare_topic.topic) THEN
+        INSERT INTO txsvc.sending (topic) VALUES (topic);
+    END IF;
 END $$;
 
 REVOKE ALL ON FUNCTION txsvc.declare_topic FROM PUBLIC;

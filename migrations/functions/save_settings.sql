@@ -6,7 +6,7 @@
 --
 -- Both functions run within requests. They use loops and assignments, because
 -- PL/pgSQL evaluates those without starting a query.
-CREATE FUNCTION txsvc.save_settings(resets_all boolean, names text[] DEFAULT '{}') RETURNS void
+CREATE FUNCTION txsvc.save_settings(resets_all boolean, names text[]) RETURNS void
 LANGUAGE plpgsql
 AS $$
 DECLARE

@@ -198,7 +198,6 @@ objects (position, section, sort_key, statements) AS (
         privilege_type, object,
         CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
         CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END) AS statement
-    WHERE grantee IS DISTINCT FROM to_regrole('txsvc_publisher') -- the end of the file has these
     GROUP BY position, object
 )
 

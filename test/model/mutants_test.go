@@ -438,7 +438,7 @@ func (s pushy) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 // rushed advances the watermark without waiting for attempts that are still running.
 type rushed struct{ watermarks.Database }
 
-func (r rushed) Write(ctx context.Context, prefix string, w watermarks.Watermark) (bool, error) {
+func (r rushed) Write(ctx context.Context, prefix string, w watermarks.Watermark) error {
 	if w.Ceiling.After(w.VisibleBefore) {
 		w.VisibleBefore = w.Ceiling.Add(-time.Second)
 	}
@@ -451,7 +451,7 @@ type passing struct {
 	leaves func(began time.Time) bool
 }
 
-func (p passing) Write(ctx context.Context, prefix string, w watermarks.Watermark) (bool, error) {
+func (p passing) Write(ctx context.Context, prefix string, w watermarks.Watermark) error {
 	w.Exceptions = slices.DeleteFunc(w.Exceptions, p.leaves)
 	w.VisibleBefore = w.PassedBefore
 	if len(w.Exceptions) > 0 {
@@ -486,18 +486,16 @@ func (o once) Silent(ctx context.Context) (gone []string, err error) {
 // sure treats a watermark as written although the database did not answer.
 type sure struct{ watermarks.Database }
 
-func (s sure) Write(ctx context.Context, prefix string, w watermarks.Watermark) (bool, error) {
-	if tracks, err := s.Database.Write(ctx, prefix, w); err == nil {
-		return tracks, nil
-	}
-	return true, nil
+func (s sure) Write(ctx context.Context, prefix string, w watermarks.Watermark) error {
+	_ = s.Database.Write(ctx, prefix, w)
+	return nil
 }
 
 // quick writes watermarks without waiting for the disk, and without checking
 // that the previous one has survived.
 type quick struct{ watermarks.Database }
 
-func (q quick) Write(ctx context.Context, prefix string, w watermarks.Watermark) (bool, error) {
+func (q quick) Write(ctx context.Context, prefix string, w watermarks.Watermark) error {
 	w.Durable = false
 	w.After = nil
 	return q.Database.Write(ctx, prefix, w)

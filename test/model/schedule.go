@@ -161,12 +161,11 @@ func explore(seed uint64, traced bool, mutated mutant) Result {
 	}, m.judge)
 
 	config := database.Config{
-		Timing:        m.timing,
-		Skew:          roll.Between(-5*time.Minute, 5*time.Minute),
-		FaultRate:     faults / 2,
-		MaxLocalTime:  roll.Within(30 * time.Millisecond),
-		SlowRate:      []float64{0, .1, .3}[roll.Below(3)],
-		OldReplicaFor: max(0, roll.Between(-4*time.Second, time.Second)),
+		Timing:       m.timing,
+		Skew:         roll.Between(-5*time.Minute, 5*time.Minute),
+		FaultRate:    faults / 2,
+		MaxLocalTime: roll.Within(30 * time.Millisecond),
+		SlowRate:     []float64{0, .1, .3}[roll.Below(3)],
 	}
 	if cutsPower && cuts.Chance(.5) {
 		config.SlowRate = .6 // so that local transactions outlast the cut

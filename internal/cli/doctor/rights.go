@@ -10,7 +10,6 @@ import (
 type Rights struct {
 	Role              string   // of the service
 	WritableTables    []string // tables that the service only reads, and that its role can change
-	Publishers        []string // roles that can publish because they are members of txsvc_publisher
 	BlockedPublishers []string // roles that may call txsvc.publish, and not the function behind it
 }
 
@@ -28,19 +27,6 @@ func (r Rights) Judge() (findings []Finding) {
 				"publisher's rights",
 			Do: "as an administrator: txsvc migrate grants --apply --owner OWNER --service " + r.Role +
 				"; from then on, txsvc keys changes keys in the database only as the owner",
-		})
-	}
-
-	if len(r.Publishers) > 0 {
-		findings = append(findings, Finding{
-			Severity: Warning,
-			About:    about,
-			Found: "all members of txsvc_publisher can publish in " +
-				"this database: " + strings.Join(r.Publishers, ", "),
-			Why: "that role belongs to the whole server, so the programs of another database, " +
-				"such as staging, can reach these topics",
-			Do: "as the owner, for each role that belongs here: select txsvc.grant_publish('ROLE'); " +
-				"then: revoke all on all functions in schema txsvc from txsvc_publisher",
 		})
 	}
 

@@ -27,11 +27,6 @@ func (pub *Publisher) route(ctx context.Context, topic string, all []txn.Publica
 		if p.Waits {
 			continue
 		}
-		if p.Refused != "" {
-			pub.log.WarnContext(ctx, "a published message is parked, because it cannot be read",
-				"id", p.Message.TxID, "topic", topic, "reason", p.Refused)
-			continue
-		}
 
 		selector.asked = false
 		route, err := pub.choose(ctx, d, p, removed)

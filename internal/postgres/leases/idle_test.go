@@ -15,10 +15,10 @@ func TestIdle(t *testing.T) {
 	}
 
 	e.Exec(`INSERT INTO txsvc.sending (topic, seqs, until) VALUES ('t', '{1}', now() + interval '1 hour')`)
-	e.Exec(`INSERT INTO txsvc.producers (prefix, format, seen_at, visible_before, ceiling) VALUES
-		('alive', 2, now() + interval '1 min', now(), now() + interval '3 s'),
-		('stopped', 2, now() - interval '15 min', now(), now()),
-		('dead', 2, now() - interval '1 day', now(), now() + interval '3 s')`)
+	e.Exec(`INSERT INTO txsvc.producers (prefix, seen_at, visible_before, ceiling) VALUES
+		('alive', now() + interval '1 min', now(), now() + interval '3 s'),
+		('stopped', now() - interval '15 min', now(), now()),
+		('dead', now() - interval '1 day', now(), now() + interval '3 s')`)
 	want("nothing to do", true)
 
 	for with, change := range map[string][2]string{

@@ -71,7 +71,7 @@ WHERE broker = @broker AND decided_at < @before AND (in_doubt OR lost)
 
 -- Batches of published messages that were taken before the time.
 UNION
-SELECT topic COLLATE "default", -1, true, false FROM txsvc.senders
+SELECT topic COLLATE "default", -1, true, false FROM txsvc.sending
 WHERE seqs IS NOT NULL AND until < @before + @lease::interval
 
 -- A large backlog is not read to its end, so all queues are in doubt.

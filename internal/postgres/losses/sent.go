@@ -159,7 +159,7 @@ func (r *Repairs) BusyTopics(
 const messageIDs = `SELECT id, uniq_key FROM txsvc.transactions WHERE id = ANY ($1) AND state = 'committed'
 	UNION ALL
 	SELECT coalesce(p.id, p.uniq_key), p.uniq_key
-	FROM txsvc.senders s JOIN txsvc.published p ON p.topic = s.topic AND p.seq = ANY (s.seqs)
+	FROM txsvc.sending s JOIN txsvc.published p ON p.topic = s.topic AND p.seq = ANY (s.seqs)
 	WHERE coalesce(p.id, p.uniq_key) = ANY ($1)`
 
 // MessageIDs returns the UNIQ_KEY of each committed transaction among the ids.

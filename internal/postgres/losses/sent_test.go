@@ -21,8 +21,8 @@ func TestTrackedRowIsConfirmedByItsWatermark(t *testing.T) {
 
 	const prefix = "0A000001000111111111"
 	e.Exec(`UPDATE txsvc.transactions SET uniq_key = $1 || id`, prefix)
-	e.Exec(`INSERT INTO txsvc.producers (prefix, format, visible_before, exceptions, passed_before, ceiling)
-		VALUES ($1, 2, $2, ARRAY[$2::timestamptz], $3, $4)`, prefix, second(1), second(3), second(9))
+	e.Exec(`INSERT INTO txsvc.producers (prefix, visible_before, exceptions, passed_before, ceiling)
+		VALUES ($1, $2, ARRAY[$2::timestamptz], $3, $4)`, prefix, second(1), second(3), second(9))
 
 	inPage := make(map[string]bool)
 	alone := make(map[string]bool)

@@ -12,17 +12,8 @@
 -- name: claimOthers
 -- Claims the transactions of all other kinds that expired at least @grace ago,
 -- and need no answer to be rolled back.
-{claim(kind <> ALL (@kinds) AND due_at <= now() AND {expiry_rule} = 'always'
+{claim(kind <> ALL (@kinds) AND due_at <= now() AND expiry_rule = 'always'
     AND expires_at <= clock_timestamp() - @grace::interval)};
-
--- macro: expiry_rule
--- A row of an earlier release has no rule. Without a check_url, such a row is
--- first due at its expiry. Its kind or its request has chosen that expiry, unless
--- it is that release's default of 12 hours.
-coalesce(expiry_rule, CASE
-    WHEN due_at >= expires_at AND coalesce(answer, '') = ''
-        AND expires_at - prepared_at NOT BETWEEN interval '11:59:59' AND interval '12:00:01'
-    THEN 'always' ELSE 'if_unknown' END)
 
 -- macro: claim(is_due)
 WITH due AS MATERIALIZED (
@@ -33,8 +24,7 @@ WITH due AS MATERIALIZED (
 claimed AS (
     -- Other processes skip the transaction until it is due again.
     UPDATE txsvc.prepared
-    SET due_at = clock_timestamp() + @lease::interval, asked_at = clock_timestamp(), asked = asked + 1,
-        expiry_rule = {expiry_rule}
+    SET due_at = clock_timestamp() + @lease::interval, asked_at = clock_timestamp(), asked = asked + 1
     WHERE id = ANY (ARRAY(SELECT id FROM due))
     RETURNING id, prepared_at, asked, expiry_rule, (expires_at <= asked_at) IS TRUE AS expired
 )

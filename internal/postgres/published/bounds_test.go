@@ -105,40 +105,8 @@ func TestLargeMessageLeavesRoom(t *testing.T) {
 	}
 }
 
-// TestUnreadableIsRefused: earlier releases stored a selector_arg of any size.
-// Such a message is parked, and its neighbours are sent.
-func TestUnreadableIsRefused(t *testing.T) {
-	t.Parallel()
-	e := newEnv(t)
-
-	for name, arg := range map[string]string{
-		"long numbers":       `('[' || repeat('1e131071,', 9000) || '1]')::jsonb`,
-		"long fractions":     `('[' || repeat('0e-16383,', 9000) || '1]')::jsonb`,
-		"compressed numbers": `('[' || repeat('1e131071,', 500) || '1]')::jsonb`,
-		"a long text":        `to_jsonb(repeat('x', 5000000))`,
-	} {
-		e.Exec(`SELECT txsvc.publish('plain', 'k', n::text, selector_arg => '[1e20]') FROM generate_series(1, 3) AS n`)
-		e.Exec(`UPDATE txsvc.published SET selector_arg = ` + arg + ` WHERE body = '2'`)
-
-		taken := take(e, "plain")
-		if got := bodies(taken); !slices.Equal(got, []string{"1", "", "3"}) || taken[1].Refused == "" ||
-			taken[2].Refused != "" {
-			t.Fatalf("%s: got the bodies %q, want the second message refused", name, got)
-		}
-
-		finish(e, e.Store, "plain", []txn.Publication{taken[0], taken[2]}, txn.Moved{
-			Publication: taken[1],
-			Parked:      true,
-			Reason:      taken[1].Refused,
-		})
-		if got := e.Find(taken[1].Message.TxID); !got.Parked || !strings.Contains(got.PendingReason, "selector_arg") {
-			t.Errorf("%s: got %+v, want it parked because of its selector_arg", name, got)
-		}
-	}
-}
-
-// TestLargeSelectorArgs: a selector_arg that has to be measured separately arrives
-// whole, also if PostgreSQL has compressed it, and keeps its position in the batch.
+// TestLargeSelectorArgs: a large selector_arg counts with its whole size and
+// arrives whole, also if PostgreSQL has compressed it.
 func TestLargeSelectorArgs(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -158,22 +126,6 @@ func TestLargeSelectorArgs(t *testing.T) {
 	const wantBytes = 2 * (30_330 + 5*len(`""x`))
 	if want := slices.Repeat(lengths, 2); err != nil || !slices.Equal(got, want) || taken.Bytes != wantBytes {
 		t.Errorf("got the lengths %v and %d bytes, %v, want %v and %d", got, taken.Bytes, err, want, wantBytes)
-	}
-}
-
-// TestUnmeasurableIsRefused: a selector_arg is nested too deeply to be
-// measured. Its batches fail, until the message is alone in one.
-func TestUnmeasurableIsRefused(t *testing.T) {
-	t.Parallel()
-	e := newEnv(t, pgtest.WithURL(func(url string) string { return url + "&max_stack_depth=200kB" }))
-	publish(e, `'plain', 'k', 'x'`)
-	e.Exec(`UPDATE txsvc.published SET selector_arg = (repeat('[', 5000) || repeat(']', 5000))::jsonb`)
-
-	if _, err := takeFrom(e, e.Store, "plain", 2, toFirstQueue); err == nil {
-		t.Fatal("got a batch of several messages, want an error")
-	}
-	if got, err := takeFrom(e, e.Store, "plain", 1, toFirstQueue); err != nil || len(got) != 1 || got[0].Refused == "" {
-		t.Errorf("got %d messages, %v, want one that is refused", len(got), err)
 	}
 }
 

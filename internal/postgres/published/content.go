@@ -1,6 +1,7 @@
 package published
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -47,7 +48,16 @@ func (f *front) scanContent(found pgx.Rows) error {
 	return err
 }
 
-func lacksContent(p *txn.Publication) bool { return p.Message.Body == nil && p.Refused == "" }
+func lacksContent(p *txn.Publication) bool { return p.Message.Body == nil }
+
+// indexOf returns the index of the message with the sequence number. The front must
+// have it.
+func (f *front) indexOf(seq int64) int {
+	i, _ := slices.BinarySearchFunc(f.messages, seq, func(p txn.Publication, seq int64) int {
+		return cmp.Compare(p.Seq, seq)
+	})
+	return i
+}
 
 // content has the columns of a message whose sizes vary much.
 type content struct {

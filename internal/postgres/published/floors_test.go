@@ -300,31 +300,3 @@ func TestFloorsHideNoRow(t *testing.T) {
 		t.Errorf("got %d pending messages, %v, want 2", got.Count, err)
 	}
 }
-
-// TestSendersOfOlderReleases: their statements reach a topic's row after it has
-// moved, and a batch that they were sending moves with the row.
-func TestSendersOfOlderReleases(t *testing.T) {
-	t.Parallel()
-	e := newEnv(t)
-	const declare = `INSERT INTO txsvc.senders (topic) VALUES ('old') ON CONFLICT (topic) DO NOTHING`
-
-	e.Exec(declare)
-	e.Exec(`UPDATE txsvc.senders SET sender = 'old', seqs = '{1}', until = now() + interval '1 hour' WHERE topic = 'old'`)
-	if err := e.Store.Declare(t.Context(), []txn.DeclaredTopic{{Name: "old", Selector: "hash"}}); err != nil {
-		t.Fatal(err)
-	}
-	e.Exec(declare)
-	if got := e.Count(`txsvc.senders WHERE topic = 'old'`); got != 1 {
-		t.Errorf("got %d rows of the topic, want 1", got)
-	}
-
-	publish(e, `'old', 'k', 'x'`)
-	if got := len(take(e, "old")); got != 0 {
-		t.Errorf("got %d messages during the other batch, want 0", got)
-	}
-
-	e.Exec(`UPDATE txsvc.senders SET seqs = NULL WHERE topic = 'old' AND sender = 'old'`)
-	if got := len(take(e, "old")); got != 1 {
-		t.Errorf("got %d messages after the other batch, want 1", got)
-	}
-}

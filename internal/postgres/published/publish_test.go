@@ -2,6 +2,7 @@ package published_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -287,12 +288,14 @@ func TestKeyLock(t *testing.T) {
 	}
 }
 
-// TestPublisher: the role txsvc_publisher may publish, and nothing else.
+// TestPublisher: a role with txsvc.grant_publish may publish, and nothing else.
 func TestPublisher(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
+	role := "shop_" + strings.ToLower(rand.Text())
+	e.Exec(`CREATE ROLE ` + role + `; SELECT txsvc.grant_publish('` + role + `')`)
 	as := func(statement string) error {
-		_, err := e.Side.Exec(t.Context(), `BEGIN; SET LOCAL ROLE txsvc_publisher; `+statement+`; COMMIT`)
+		_, err := e.Side.Exec(t.Context(), `BEGIN; SET LOCAL ROLE `+role+`; `+statement+`; COMMIT`)
 		if err != nil {
 			_, _ = e.Side.Exec(t.Context(), `ROLLBACK`)
 		}
@@ -310,7 +313,7 @@ func TestPublisher(t *testing.T) {
 		`SELECT FROM txsvc.published`,
 		`SELECT FROM txsvc.transactions`,
 		`DELETE FROM txsvc.topics`,
-		`SELECT txsvc.grant_publish('txsvc_publisher')`,
+		`SELECT txsvc.grant_publish(current_user)`,
 		`SELECT txsvc.reserve('', '', '', '', '', '', '{}', '{}', '', now())`,
 		`SELECT nextval('txsvc.seq')`,
 	} {

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
@@ -16,9 +15,8 @@ import (
 
 // readRequest says which messages to read.
 type readRequest struct {
-	topics     []string
-	limit      int // messages of each topic
-	maxArgSize int // selectSizes refuses a larger selector_arg
+	topics []string
+	limit  int // messages of each topic
 }
 
 // front has the first messages of an available topic.
@@ -27,10 +25,27 @@ type front struct {
 	token    string // while it stays the same, no other process has sent the messages
 	after    int64  // the messages before this sequence number wait for a queue
 	messages []txn.Publication
-	sizes    []int // of each message, until cut has run
-	bytes    int   // of all messages, after cut has run
+	sizes    []int // of each message, until trim has run
+	bytes    int   // of all messages, after trim has run
 	more     bool  // the topic may have further messages
 	leased   bool  // txsvc.sending names the messages
+}
+
+// trim keeps the first messages that fit into the given bytes. The only topic of
+// a batch keeps its first message in any case.
+func (f *front) trim(bytes int, alone bool) {
+	for i, size := range f.sizes {
+		fits := f.bytes+size <= bytes || i == 0 && alone
+		if !fits {
+			clear(f.messages[i:])
+			f.messages = f.messages[:i]
+			f.more = true
+			break
+		}
+		f.bytes += size
+	}
+
+	f.sizes = nil
 }
 
 // read begins a transaction, and returns the fronts of the available topics.
@@ -39,12 +54,8 @@ type front struct {
 func (m *Messages) read(ctx context.Context, conn sessions.Conn, w readRequest) ([]*front, error) {
 	share := txn.PublishedBytes / len(w.topics)
 
-	fronts, err := m.readFronts(ctx, conn, w, min(share/w.limit, maxExtrasSize))
+	fronts, err := m.readFronts(ctx, conn, w, share/w.limit)
 	if err != nil {
-		return nil, err
-	}
-
-	if err := measureLargeArgs(ctx, conn, fronts, w.maxArgSize); err != nil {
 		return nil, err
 	}
 
@@ -117,13 +128,12 @@ const smallBatchSize = 256
 // scanFronts adds the rows of selectFront to their fronts.
 func scanFronts(found pgx.Rows, fronts []*front, limit int) error {
 	p := txn.Publication{Message: txn.Message{Kind: txn.PublishKind}}
-	var position, bodySize int
-	var size pgtype.Int8
+	var position, size int
 	var c content
 	m := &p.Message
 	columns := append([]any{
 		&position, &p.Seq, &m.UniqKey, &m.TxID, &m.ShardKey, &p.CreatedAt, &p.Ordered, &p.Behind,
-		&p.Waits, &size, &bodySize,
+		&p.Waits, &size,
 	}, c.columns()...)
 
 	_, err := pgx.ForEachRow(found, columns, func() error {
@@ -135,14 +145,9 @@ func scanFronts(found pgx.Rows, fronts []*front, limit int) error {
 			f.messages = slices.Grow(f.messages, limit-smallBatchSize)
 		}
 		f.messages = append(f.messages, p)
-		f.sizes = append(f.sizes, unmeasured)
+		f.sizes = append(f.sizes, size)
 
-		last := len(f.messages) - 1
-		if size.Valid {
-			f.setSize(last, int(size.Int64), bodySize)
-		}
-
-		return c.moveTo(&f.messages[last])
+		return c.moveTo(&f.messages[len(f.messages)-1])
 	})
 	return err
 }

@@ -48,12 +48,13 @@ front AS (
         LATERAL (
             SELECT seq, uniq_key, id, reserved, shard_key, created_at, ordered,
                 parent, tag, keys, properties, traceparent, selector_arg, body,
-                -- The size is NULL if selectSizes has to measure selector_arg. Below
-                -- 256 stored bytes, a value has too few numbers and levels to do harm.
-                {size_without_arg} + CASE
-                    WHEN selector_arg IS NULL THEN 0
-                    WHEN pg_column_size(selector_arg) < 256 AND pg_column_compression(selector_arg) IS NULL
-                        THEN octet_length(selector_arg::text) END AS size
+                octet_length(body)::bigint
+                    + coalesce(octet_length(parent), 0)
+                    + coalesce(octet_length(tag), 0)
+                    + coalesce(octet_length(keys::text), 0)
+                    + coalesce(octet_length(properties::text), 0)
+                    + coalesce(octet_length(traceparent), 0)
+                    + coalesce(octet_length(selector_arg::text), 0) AS size
             FROM txsvc.published
             WHERE topic = t.name AND seq > t.start
                 AND (SELECT {is_idle} FROM {batch_lease_of(t.name)})
@@ -92,7 +93,7 @@ SELECT position, seq, uniq_key, coalesce(id, ''), shard_key, created_at, ordered
         THEN NOT EXISTS (SELECT FROM txsvc.transactions AS r WHERE r.id = front.id FOR NO KEY UPDATE SKIP LOCKED)
         ELSE false END AS waits,
 
-    size, octet_length(body),
+    size,
     -- The content of other messages is left to selectContent, because only a
     -- part of them may fit into the batch.
     {if_small(parent)}, {if_small(tag)}, {if_small(keys)}, {if_small(properties)},
@@ -101,38 +102,6 @@ FROM front;
 
 -- macro: if_small(column)
 CASE WHEN size <= @small_size THEN {column} END
-
-
--- macro: size_without_arg
--- The bytes that the service reads of a message, except for its selector_arg.
-(octet_length(body)::bigint
-    + coalesce(octet_length(parent), 0)
-    + coalesce(octet_length(tag), 0)
-    + coalesce(octet_length(keys::text), 0)
-    + coalesce(octet_length(properties::text), 0)
-    + coalesce(octet_length(traceparent), 0))
-
--- name: selectSizes
--- Measures the messages at the sorted @seqs, which have a large selector_arg.
--- txsvc.publish limits that value, but older releases stored any. The size is
--- NULL if the value has more than @max_arg_size bytes.
---
--- PostgreSQL prints all digits of a number: the eight bytes 1e131071 become
--- 128 KiB. So the numbers are added up one by one, before the value is printed.
-SELECT seq,
-    {size_without_arg} + CASE
-        WHEN pg_column_size(selector_arg) > @max_arg_size THEN NULL
-        WHEN EXISTS (
-            SELECT FROM (
-                SELECT sum(octet_length(number::text)) OVER (ROWS UNBOUNDED PRECEDING) AS digits
-                FROM jsonb_path_query(selector_arg, 'strict $.** ? (@.type() == "number")') AS number
-            ) AS sums
-            WHERE digits > @max_arg_size
-        ) THEN NULL
-        ELSE coalesce(octet_length(selector_arg::text), 0) END,
-    octet_length(body)
-FROM txsvc.published
-WHERE topic = @topic AND {is_in_range(seq, @seqs)} AND {is_among(seq, @seqs)};
 
 
 -- name: selectContent

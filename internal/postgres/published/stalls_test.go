@@ -15,7 +15,7 @@ import (
 // adopt ends all leases, and lets another process take over.
 func adopt(e *pgtest.Env, want int64) {
 	e.T.Helper()
-	e.Exec(`UPDATE txsvc.senders SET until = now() - interval '1 second'`)
+	e.Exec(`UPDATE txsvc.sending SET until = now() - interval '1 second'`)
 	if got, err := e.NewReplicaStore().AdoptPublished(e.T.Context()); err != nil || got != want {
 		e.T.Fatalf("got %d adopted messages, %v, want %d", got, err, want)
 	}
@@ -47,7 +47,7 @@ func TestEachBatchHasAToken(t *testing.T) {
 	for i := range tokens {
 		publish(e, `'plain', 'k', '1'`)
 		taken := take(e, "plain")
-		tokens[i] = pgtest.Value[string](e, `SELECT sender FROM txsvc.senders WHERE topic = 'plain'`)
+		tokens[i] = pgtest.Value[string](e, `SELECT sender FROM txsvc.sending WHERE topic = 'plain'`)
 		finish(e, e.Store, "plain", taken)
 	}
 	if tokens[0] == tokens[1] {
@@ -65,8 +65,8 @@ func TestInDoubtKeepsTheLease(t *testing.T) {
 	publish(e, `'plain', 'l', 'unsent'`)
 
 	taken := take(e, "plain")
-	e.Exec(`UPDATE txsvc.senders SET until = now() + interval '1 hour'`) // outlasts a slow test
-	want := pgtest.Value[time.Time](e, `SELECT until FROM txsvc.senders WHERE topic = 'plain'`)
+	e.Exec(`UPDATE txsvc.sending SET until = now() + interval '1 hour'`) // outlasts a slow test
+	want := pgtest.Value[time.Time](e, `SELECT until FROM txsvc.sending WHERE topic = 'plain'`)
 	finish(e, e.Store, "plain", nil, txn.Moved{Publication: taken[0], Sent: true}, txn.Moved{Publication: taken[1]})
 
 	got := pgtest.Value[time.Time](e, `SELECT lease_until FROM txsvc.transactions WHERE id = $1`, inDoubt)
@@ -88,7 +88,7 @@ func TestNewBatchIsNotAdopted(t *testing.T) {
 	other := e.NewReplicaStore()
 	publish(e, `'plain', 'k', '1'`)
 	take(e, "plain")
-	e.Exec(`UPDATE txsvc.senders SET until = now() - interval '1 second'`)
+	e.Exec(`UPDATE txsvc.sending SET until = now() - interval '1 second'`)
 
 	// The search can read the table and sees the old lease, but FOR UPDATE waits.
 	sender, err := e.Side.Begin(t.Context())
@@ -98,7 +98,7 @@ func TestNewBatchIsNotAdopted(t *testing.T) {
 	defer func() { _ = sender.Rollback(t.Context()) }()
 
 	_, err = sender.Exec(t.Context(), `LOCK TABLE txsvc.sending IN EXCLUSIVE MODE;
-		UPDATE txsvc.senders SET sender = gen_random_uuid(), until = now() + interval '1 hour' WHERE topic = 'plain'`)
+		UPDATE txsvc.sending SET sender = gen_random_uuid(), until = now() + interval '1 hour' WHERE topic = 'plain'`)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,6 @@ var (
 	selectWaiting = statements.Get("selectWaiting")
 	selectSenders = statements.Get("selectSenders")
 	selectFront   = statements.Get("selectFront")
-	selectSizes   = statements.Get("selectSizes")
 	selectContent = statements.Get("selectContent")
 )
 
@@ -38,7 +37,7 @@ var (
 var (
 	selectDeclared = statements.Get("selectDeclared")
 	declare        = statements.Get("declare")
-	moveSenders    = statements.Get("moveSenders")
+	addBatchLeases = statements.Get("addBatchLeases")
 	declareMissing = statements.Get("declareMissing")
 	notifyOn       = statements.Get("notifyOn")
 	notifyOff      = statements.Get("notifyOff")

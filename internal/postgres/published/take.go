@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -26,22 +25,8 @@ func (m *Messages) TakePublished(
 	ctx context.Context, topics []string, limit int, route func([]txn.Publication),
 ) (txn.Taken, error) {
 	// All processes lock topics in this order.
-	w := readRequest{topics: slices.Sorted(slices.Values(topics)), limit: limit, maxArgSize: maxExtrasSize}
-	taken, err := m.take(ctx, w, route)
-
-	failed, ok := errors.AsType[*pgconn.PgError](err)
-	isSingleMessage := limit*len(topics) == 1
-	if ok && isSingleMessage && strings.HasPrefix(failed.Code, limitExceeded) {
-		w.maxArgSize = 0 // PostgreSQL cannot even measure the selector_arg of this message
-		return m.take(ctx, w, route)
-	}
-
-	return taken, err
+	return m.take(ctx, readRequest{topics: slices.Sorted(slices.Values(topics)), limit: limit}, route)
 }
-
-// limitExceeded is the class of SQLSTATEs for values that are too large or too
-// deeply nested.
-const limitExceeded = "54"
 
 func (m *Messages) take(
 	ctx context.Context, w readRequest, route func([]txn.Publication),

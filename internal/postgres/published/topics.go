@@ -1,8 +1,10 @@
 package published
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -23,24 +25,26 @@ func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.De
 	return topics, postgres.Wrap(err, "reading the declared topics")
 }
 
-// lockSenders makes replicas of older releases wait, so that none of their
-// statements misses a row that is being moved. It does not wait for pg_dump.
-const lockSenders = `LOCK TABLE ONLY txsvc.senders IN EXCLUSIVE MODE`
-
 // Declare stores the topics to which messages can be published, with the
 // selectors that this process uses for them.
 func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
+	// All processes lock the topics' rows in this order.
+	topics = slices.SortedFunc(slices.Values(topics), func(a, b txn.DeclaredTopic) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
+	names := make([]string, len(topics))
+
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
 	batch.Queue(postgres.FixedPlans)
-	batch.Queue(lockSenders)
-	for _, t := range topics {
+	for i, t := range topics {
+		names[i] = t.Name
 		batch.Queue(declare, stmt.Args{
 			"name": t.Name, "ordered": t.Ordered, "selector": t.Selector, "key_seed": rows.KeySeed(t.Name),
 			"proxied": t.Proxied, "only_own_keys": t.OnlyOwnKeys, "no_rewind": t.NoRewind, "result_kinds": t.ResultKinds,
 		})
 	}
-	batch.Queue(moveSenders)
+	batch.Queue(addBatchLeases, stmt.Args{"names": names})
 	batch.Queue(`COMMIT`)
 
 	return postgres.Wrap(m.db.BatchUnconfirmed(ctx, batch), "declaring topics")

@@ -26,10 +26,6 @@ ORDER BY name;
 -- Adds a topic, or updates its row if a setting differs. A NULL @no_rewind keeps
 -- the stored value. result_kinds only grows, because other services have their
 -- own kinds.
-WITH batch_lease AS (
-    INSERT INTO txsvc.senders (topic)
-    SELECT @name::text WHERE (SELECT batch FROM {batch_lease_of(@name)}) IS NULL
-)
 INSERT INTO txsvc.topics AS t (name, ordered, selector, key_seed, proxied, no_rewind, result_kinds, only_own_keys)
 VALUES (@name, @ordered, @selector, @key_seed, @proxied, coalesce(@no_rewind, false), @result_kinds, @only_own_keys)
 ON CONFLICT (name) DO UPDATE
@@ -42,25 +38,28 @@ WHERE (t.ordered, t.selector, t.proxied, t.only_own_keys) <> (@ordered, @selecto
     OR NOT coalesce(t.result_kinds, '{}') @> @result_kinds;
 
 
--- name: moveSenders
--- Moves the batch leases of new topics, and those of older releases, to txsvc.sending.
--- Migration 118 explains the two tables.
-WITH moved AS (
-    DELETE FROM ONLY txsvc.senders WHERE topic IS NOT NULL RETURNING *
-)
-INSERT INTO txsvc.sending (topic, sender, until, seqs, routes, brokers, queues, selectors, reasons)
-SELECT topic, sender, until, seqs, routes, brokers, queues, selectors, reasons
-FROM moved
-WHERE topic NOT IN (SELECT topic FROM txsvc.sending_topics());
+-- name: addBatchLeases
+-- Gives each of the topics its row in txsvc.sending. That table's key changes with
+-- each batch, so it cannot prevent a second row. Instead, a writer first locks or
+-- inserts the row of txsvc.topics, as declare does even if it changes nothing.
+INSERT INTO txsvc.sending (topic)
+SELECT DISTINCT t.name FROM unnest(@names::text[]) AS t (name)
+WHERE (SELECT batch FROM {batch_lease_of(t.name)}) IS NULL;
 
 
 -- name: declareMissing
-WITH batch_lease AS (
-    INSERT INTO txsvc.senders (topic) VALUES (@name) ON CONFLICT (topic) DO NOTHING
+-- Returns a row if the topic was missing. See addBatchLeases.
+WITH declared AS (
+    INSERT INTO txsvc.topics (name, ordered, selector, key_seed, proxied, only_own_keys)
+    VALUES (@name, @ordered, @selector, @key_seed, @proxied, @only_own_keys)
+    ON CONFLICT (name) DO NOTHING
+    RETURNING name
+),
+batch_lease AS (
+    INSERT INTO txsvc.sending (topic)
+    SELECT name FROM declared WHERE (SELECT batch FROM {batch_lease_of(declared.name)}) IS NULL
 )
-INSERT INTO txsvc.topics (name, ordered, selector, key_seed, proxied, only_own_keys)
-VALUES (@name, @ordered, @selector, @key_seed, @proxied, @only_own_keys)
-ON CONFLICT (name) DO NOTHING;
+SELECT FROM declared;
 
 
 -- macro: is_listed
@@ -92,7 +91,6 @@ WITH topics AS (
     -- A retired topic keeps only its batch lease.
     SELECT name FROM txsvc.topics
     UNION SELECT topic FROM txsvc.sending_topics()
-    UNION SELECT topic FROM ONLY txsvc.senders
 )
 SELECT array_agg(name ORDER BY name)
 FROM topics AS t

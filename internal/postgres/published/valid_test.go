@@ -59,8 +59,8 @@ func TestPublishAgrees(t *testing.T) {
 				}
 
 				accepted[c.Topic]++
-				if trace != c.Trace() {
-					t.Fatalf("seed %d, call %d: got the trace context %q, want %q", seed, i, trace, c.Trace())
+				if want := txn.CarriedTrace(c.Traceparent); trace != want {
+					t.Fatalf("seed %d, call %d: got the trace context %q, want %q", seed, i, trace, want)
 				}
 			}
 

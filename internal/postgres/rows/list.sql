@@ -122,8 +122,8 @@ ORDER BY p.created_at DESC, {published_id} DESC LIMIT @limit;
 -- has ended.
 WITH walk AS MATERIALIZED (
     SELECT t.*, row_number() OVER (ORDER BY t.deliver_at, t.seq) AS n
-    -- txsvc.senders also has the topics that were retired.
-    FROM (SELECT topic FROM txsvc.sending_topics() UNION SELECT topic FROM ONLY txsvc.senders) AS s, LATERAL (
+    -- txsvc.sending also has the topics that were retired.
+    FROM txsvc.sending_topics() AS s, LATERAL (
         SELECT id, tenant, shard_key, topic, tag, created_at, requested_at, deliver_at, seq,
             {allows(@shard_key, shard_key)} AND (@key::text IS NULL OR (@key = ANY (keys)) IS TRUE)
                 AND {allows(@tenant, coalesce(tenant, ''))}

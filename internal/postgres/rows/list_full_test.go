@@ -94,8 +94,8 @@ func anyRow(r *rand.Rand, n int) listed {
 // with its watermark at newYear.
 func put(e *pgtest.Env, rows []listed) {
 	e.T.Helper()
-	e.Exec(`INSERT INTO txsvc.producers (prefix, format, visible_before, ended_before, ceiling)
-		VALUES ($1, 2, $2, $2, $2::timestamptz + interval '1 hour')
+	e.Exec(`INSERT INTO txsvc.producers (prefix, passed_before, visible_before, ended_before, ceiling)
+		VALUES ($1, $2, $2, $2, $2::timestamptz + interval '1 hour')
 		ON CONFLICT DO NOTHING`, living, newYear)
 
 	var ids, kinds, topics, keys, producers, states, deliveries []string

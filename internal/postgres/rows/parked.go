@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -14,16 +13,11 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/stmt"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 const (
 	// ParkedLimit is the number at which CountParked stops counting.
 	ParkedLimit = 1000
-	// unparkInterval is the pause between two searches of Unpark, and unparkLimit
-	// the number of rows in one statement.
-	unparkInterval = 30 * time.Second
-	unparkLimit    = 1000
 	// redeliverBatchSize is the number of rows in one statement of RedeliverMany,
 	// which begins no statement after redeliverTimeout.
 	redeliverBatchSize = 1000
@@ -40,28 +34,6 @@ func CountParked(ctx context.Context, db *postgres.DB) (n int, err error) {
 		return tx.QueryRow(ctx, countParked, stmt.Args{"limit": ParkedLimit}).Scan(&n)
 	})
 	return n, postgres.Wrap(err, "counting parked messages")
-}
-
-var unpark = statements.Get("unpark")
-
-// Unpark lets published messages wait for a queue again that an earlier release
-// has parked because they had none. It repeats that until ctx is done, because
-// replicas of that release may still run.
-func (s *Table) Unpark(ctx context.Context, log *slog.Logger) {
-	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
-		n, err := s.db.ExecByIndex(ctx, unpark, stmt.Args{"limit": unparkLimit})
-		if err != nil {
-			log.DebugContext(ctx, "failed to look for messages that were parked without a queue; retrying",
-				"error", err)
-		} else if n > 0 {
-			log.InfoContext(ctx, "retrying published messages that were parked without a queue", "messages", n)
-		}
-
-		if n == unparkLimit {
-			return 0
-		}
-		return unparkInterval
-	})
 }
 
 var redeliver = statements.Get("redeliver")

@@ -52,23 +52,6 @@ WITH locked AS MATERIALIZED (
 SELECT id, topic, broker, shard_key, ordered FROM redelivered ORDER BY created_at, id;
 
 
--- name: unpark
--- Redelivers published messages that an earlier release has parked because they had
--- no queue. This release gives its own parked messages another reason, so it tries
--- none of them twice.
-WITH locked AS MATERIALIZED (
-    SELECT t.id FROM txsvc.transactions t
-    WHERE {is_parked(t)} AND {in_due_index(t)}
-        AND {has_no_queue(t)} AND t.last_error LIKE 'the selector chooses no queue: %'
-    ORDER BY {unindexed_time(t.created_at)} LIMIT @limit
-    FOR UPDATE SKIP LOCKED),
-{redeliver_rows(
-    t.id = ANY (ARRAY(SELECT id FROM locked)),
-    NULL,
-    'it was parked without a queue, and now waits for one')}
-SELECT FROM redelivered;
-
-
 -- name: oldestParked
 SELECT t.id, t.topic, t.broker, t.shard_key, t.ordered FROM txsvc.transactions t
 WHERE {is_parked(t)} AND {in_due_index(t)}

@@ -19,8 +19,9 @@ func TestIdleReplicasAddNoReads(t *testing.T) {
 	}
 
 	readsBeside := func(replicas int) int {
-		e.Exec(`INSERT INTO txsvc.producers (prefix, visible_before, ceiling)
-			SELECT 'idle-' || n, now() - interval '1 h', now() + interval '1 h' FROM generate_series(1, $1::int) AS n
+		e.Exec(`INSERT INTO txsvc.producers (prefix, visible_before, passed_before, ceiling)
+			SELECT 'idle-' || n, now() - interval '1 h', now() - interval '1 h', now() + interval '1 h'
+			FROM generate_series(1, $1::int) AS n
 			ON CONFLICT DO NOTHING`, replicas)
 
 		before := e.Statistic(fetched)

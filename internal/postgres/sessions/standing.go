@@ -30,7 +30,7 @@ const HiddenTTL = 10 * time.Minute
 var (
 	writtenTables = []string{
 		"activity", "audit", "backlog", "brokers", "cursor_key", "held_keys", "history", "known_queues", "losses",
-		"prepared", "producers", "published", "receipts", "retention", "retired_brokers", "senders", "sending",
+		"prepared", "producers", "published", "receipts", "retention", "retired_brokers", "sending",
 		"topic_queues", "topics", "transactions", "visible",
 	}
 	keyedTables = slices.Concat(writtenTables, []string{"api_keys", "publishers"})

@@ -48,11 +48,9 @@ left({row}.uniq_key, 20)
 -- macro: is_unconfirmed(row, producer)
 -- The watermark of the row's producer does not vouch for a tracked row: it has
 -- not passed the row yet, or lists the row as an exception. The comparison with
--- visible_before lets an index find the rows. A release without exceptions leaves
--- passed_before NULL.
+-- visible_before lets an index find the rows.
 ({row}.created_at >= {producer}.visible_before
-    AND ({row}.created_at >= coalesce({producer}.passed_before, {producer}.visible_before)
-        OR {row}.created_at = ANY ({producer}.exceptions)))
+    AND ({row}.created_at >= {producer}.passed_before OR {row}.created_at = ANY ({producer}.exceptions)))
 
 -- macro: watermark_confirms(row)
 -- The message of a tracked row is visible. An unknown process has left no

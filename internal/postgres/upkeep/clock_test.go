@@ -53,7 +53,7 @@ func TestSetBack(t *testing.T) {
 		want   time.Duration
 	}{
 		"a lease":              {`lease_until FROM txsvc.transactions WHERE id = 'leased'`, lease},
-		"the lease of a topic": {`until FROM txsvc.senders`, lease},
+		"the lease of a topic": {`until FROM txsvc.sending`, lease},
 		"a pause":              {`lease_until FROM txsvc.transactions WHERE id = 'paused'`, lease},
 		"a pause that is possible": {
 			`lease_until FROM txsvc.transactions WHERE id = 'backed-off'`,

@@ -10,7 +10,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
@@ -333,80 +332,4 @@ func TestMoreThanTheExceptions(t *testing.T) {
 	e.Store.Untrack(began[0])
 	flushed(t, e.Store)
 	wantDeliveries(t, e, other, "one less", 0, map[string]txn.Delivery{"later": txn.DeliveryDelivered})
-}
-
-// A release without exceptions only reads visible_before, so it reports all
-// messages from the first exception on as pending. The current code understands
-// that release's watermarks and adoptions. The down migration loses nothing.
-func TestExceptionsBesideTheVersionBefore(t *testing.T) {
-	t.Parallel()
-	const (
-		oldVisible = `SELECT NOT EXISTS (SELECT FROM txsvc.producers p
-				WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before)
-			FROM txsvc.transactions t WHERE id = $1`
-		oldFlush = `UPDATE txsvc.producers SET seen_at = clock_timestamp(), visible_before = $2,
-				ended_before = $2, ceiling = $2::timestamptz + interval '2 s'
-			WHERE prefix = $1`
-		oldAdopt = `UPDATE txsvc.transactions
-			SET delivery = 'pending', attempts = 1, lease_until = decided_at + interval '8 s'
-			WHERE delivery = 'tracked' AND id IN (SELECT t.id FROM txsvc.producers p
-				JOIN txsvc.transactions t ON t.created_at >= p.visible_before AND t.created_at < p.ceiling
-				WHERE p.prefix = $1 AND t.delivery = 'tracked' AND left(t.uniq_key, 20) = $1)`
-		old = "0A0000010001FFFFFFFF"
-	)
-
-	e := pgtest.New(t)
-	other := e.NewReplicaStore()
-	prefix := e.Store.StartTracking(t)
-
-	confirmed(t, e.Store, "earlier")
-	_, goOn := slow(t, e, "slow")
-	goOn()
-	later := confirmed(t, e.Store, "later")
-	flushed(t, e.Store)
-	deliveries := map[string]txn.Delivery{
-		"earlier": txn.DeliveryDelivered,
-		"slow":    txn.DeliveryPending,
-		"later":   txn.DeliveryDelivered,
-	}
-	wantDeliveries(t, e, other, "this version", 1, deliveries)
-
-	for id, want := range map[string]bool{"earlier": true, "slow": false, "later": false} {
-		if got := pgtest.Value[bool](e, oldVisible, id); got != want {
-			t.Errorf("the version before: %s is visible: got %t, want %t", id, got, want)
-		}
-	}
-
-	e.Exec(`INSERT INTO txsvc.producers (prefix, format, visible_before, ended_before, ceiling)
-		VALUES ($1, 2, now(), now(), now())`, old)
-	e.Exec(`UPDATE txsvc.transactions SET uniq_key = $1 || right(uniq_key, 12) WHERE id = 'later'`, old)
-	e.Exec(oldFlush, old, later.CreatedAt)
-	wantDeliveries(t, e, other, "written by the version before",
-		2, map[string]txn.Delivery{"later": txn.DeliveryPending})
-	e.Exec(oldFlush, old, later.CreatedAt.Add(time.Microsecond))
-	wantDeliveries(t, e, other, "passed by the version before", 1, deliveries)
-	e.Exec(`UPDATE txsvc.transactions SET uniq_key = $1 || right(uniq_key, 12) WHERE id = 'later'`, prefix)
-
-	downTo(t, e, `SELECT NOT EXISTS (SELECT FROM pg_attribute
-			WHERE attrelid = 'txsvc.producers'::regclass AND attname = 'exceptions' AND NOT attisdropped)`)
-	got := pgtest.Value[string](e, `SELECT string_agg(id || ' ' || delivery, ', ' ORDER BY id) FROM txsvc.current`)
-	if got != "earlier delivered, later pending, slow pending" {
-		t.Errorf("after the migration back: got %s", got)
-	}
-
-	if err := migrations.Up(t.Context(), e.URL, migrations.Core); err != nil {
-		t.Fatal(err)
-	}
-	deliveries["later"] = txn.DeliveryPending
-	wantDeliveries(t, e, other, "after both migrations", 2, deliveries)
-	flushed(t, e.Store)
-	deliveries["later"] = txn.DeliveryDelivered
-	wantDeliveries(t, e, other, "after another watermark", 1, deliveries)
-
-	e.Exec(oldAdopt, prefix)
-	got = pgtest.Value[string](e, `SELECT string_agg(id, ', ' ORDER BY id)
-		FROM txsvc.transactions WHERE delivery = 'pending'`)
-	if got != "later, slow" {
-		t.Errorf("adopted by the version before: got %s", got)
-	}
 }

@@ -42,11 +42,10 @@ type searchSchedule struct {
 // Database has the database operations of Producers. Each method is one
 // transaction, and sets its own time limit.
 type Database interface {
-	// Write writes a watermark. tracks says whether all processes on the
-	// database understand tracked rows. After an error, the write may have
-	// happened, or may still happen. After ErrLost, the watermark is certainly
-	// not stored, but w.HandOver, w.Times and w.Late are.
-	Write(ctx context.Context, prefix string, w Watermark) (tracks bool, err error)
+	// Write writes a watermark. After an error, the write may have happened, or
+	// may still happen. After ErrLost, the watermark is certainly not stored,
+	// but w.HandOver, w.Times and w.Late are.
+	Write(ctx context.Context, prefix string, w Watermark) error
 	// Last returns the stored VisibleBefore; zero: there is none.
 	Last(ctx context.Context, prefix string) (time.Time, error)
 	// HandOverSince hands over the tracked rows of a process that began in
@@ -226,13 +225,12 @@ func (s *Producers) write(ctx context.Context, w snapshot, durable bool, after [
 	}
 	s.ceilings = append(slices.Clip(s.ceilings), m.Ceiling) // the write may succeed even if no answer comes
 
-	tracks, err := s.db.Write(ctx, *s.prefix.Load(), m)
-	if err != nil {
+	if err := s.db.Write(ctx, *s.prefix.Load(), m); err != nil {
 		return err
 	}
 
 	s.ceilings = []time.Time{m.Ceiling}
-	s.markWritten(w, tracks)
+	s.markWritten(w)
 	return nil
 }
 

@@ -100,7 +100,7 @@ func TestLateFlush(t *testing.T) {
 		for _, s := range after {
 			w.After = append(w.After, at(s))
 		}
-		if _, err := db.Write(t.Context(), prefix, w); !errors.Is(err, wantErr) {
+		if err := db.Write(t.Context(), prefix, w); !errors.Is(err, wantErr) {
 			t.Fatalf("got %v, want %v", err, wantErr)
 		}
 	}
@@ -138,8 +138,8 @@ func TestForgetKeepsWhatIsLeft(t *testing.T) {
 	pgtest.WantKind(t, e.Store.Run(t.Context(), a), txn.OutcomeCommitted)
 	e.Exec(`UPDATE txsvc.transactions
 		SET delivery = 'tracked', lease_until = NULL, decided_at = now() - interval '31 days'`)
-	e.Exec(`INSERT INTO txsvc.producers (prefix, format, seen_at, visible_before, ended_before, ceiling)
-		VALUES ($1, 2, now() - interval '31 days', $2::timestamptz, $2, $2::timestamptz + interval '1 s')`,
+	e.Exec(`INSERT INTO txsvc.producers (prefix, seen_at, passed_before, visible_before, ended_before, ceiling)
+		VALUES ($1, now() - interval '31 days', $2::timestamptz, $2, $2, $2::timestamptz + interval '1 s')`,
 		txn.ProducerOf(a.Half.UniqKey), a.CreatedAt)
 
 	known := func() bool {

@@ -14,7 +14,7 @@ const lease = 8 * time.Second
 // flushed takes a snapshot and records that it is written.
 func flushed(s *Tracker) snapshot {
 	w := s.snapshot()
-	s.markWritten(w, true)
+	s.markWritten(w)
 	return w
 }
 
@@ -49,10 +49,6 @@ func TestTrack(t *testing.T) {
 		"before the first flush": {func(s *Tracker) time.Time { return s.Begin() }, false},
 		"a flush that is not known to be written": {func(s *Tracker) time.Time {
 			s.snapshot()
-			return s.Begin()
-		}, false},
-		"not all processes know it": {func(s *Tracker) time.Time {
-			s.markWritten(s.snapshot(), false)
 			return s.Begin()
 		}, false},
 		"at the ceiling": {func(s *Tracker) time.Time {
@@ -304,7 +300,7 @@ func TestException(t *testing.T) {
 				// Too late for the snapshot; matters only if the attempt has
 				// not ended yet.
 				s.Delivered("tx-1", time.Now(), lease)
-				s.markWritten(w, true)
+				s.markWritten(w)
 				if got := slices.Contains(w.exceptions, began); got != row.exception || len(w.exceptions) > 1 {
 					t.Errorf("exceptions: got %v, want %s among them: %t", w.exceptions, began, row.exception)
 				}
@@ -647,7 +643,7 @@ func runRandomSteps(t *testing.T, seed uint64) {
 				d.apply(w)
 			default:
 				d.apply(w)
-				s.markWritten(w, random.IntN(10) > 0)
+				s.markWritten(w)
 			}
 		case 11:
 			if len(late) > 0 && random.IntN(2) == 0 {
@@ -678,7 +674,7 @@ func runRandomSteps(t *testing.T, seed uint64) {
 		more = s.hasHandOvers()
 		w := s.snapshot()
 		d.apply(w)
-		s.markWritten(w, true)
+		s.markWritten(w)
 	}
 
 	if err := d.check(open); err != nil {

@@ -43,7 +43,7 @@ var logLate = stmt.New(`INSERT INTO txsvc.visible (producer, before, times)
 	ON CONFLICT (producer, before) DO NOTHING`)
 
 // Write implements Database.
-func (t table) Write(ctx context.Context, prefix string, w Watermark) (tracks bool, err error) {
+func (t table) Write(ctx context.Context, prefix string, w Watermark) error {
 	batch := &pgx.Batch{}
 	// At higher levels, concurrent flushes would have serialization failures.
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
@@ -70,13 +70,9 @@ func (t table) Write(ctx context.Context, prefix string, w Watermark) (tracks bo
 	}
 
 	lost := false
-	batch.Queue(statement, args).QueryRow(func(row pgx.Row) error {
-		err := row.Scan(&tracks)
-		lost = errors.Is(err, pgx.ErrNoRows)
-		if lost {
-			return nil
-		}
-		return err
+	batch.Queue(statement, args).Exec(func(tag pgconn.CommandTag) error {
+		lost = tag.RowsAffected() == 0
+		return nil
 	})
 
 	if len(w.Times) > 0 {
@@ -100,21 +96,21 @@ func (t table) Write(ctx context.Context, prefix string, w Watermark) (tracks bo
 	})
 
 	if err := t.db.WriteBatch(ctx, batch); err != nil {
-		return false, fmt.Errorf("writing a watermark: %w", err)
+		return fmt.Errorf("writing a watermark: %w", err)
 	}
 	if lost {
-		return false, ErrLost
+		return ErrLost
 	}
 
-	return tracks, nil
+	return nil
 }
 
 // Last implements Database.
 func (t table) Last(ctx context.Context, prefix string) (at time.Time, err error) {
-	visibleBefore, err := postgres.Value[*time.Time](ctx, t.db,
+	visibleBefore, err := postgres.Value[time.Time](ctx, t.db,
 		`SELECT visible_before FROM txsvc.producers WHERE prefix = $1`, prefix)
 	switch {
-	case errors.Is(err, pgx.ErrNoRows), err == nil && visibleBefore == nil:
+	case errors.Is(err, pgx.ErrNoRows):
 		return time.Time{}, nil
 	case err != nil:
 		return time.Time{}, fmt.Errorf("reading the last watermark: %w", err)
@@ -184,7 +180,7 @@ func (t table) Silent(ctx context.Context) ([]string, error) {
 // watermark to the ceiling, and its exceptions. It is a separate query, because
 // PostgreSQL assumes a third of the table for a range whose bounds it does not
 // know.
-const selectLeftovers = `SELECT coalesce(passed_before, visible_before), ceiling, exceptions
+const selectLeftovers = `SELECT passed_before, ceiling, exceptions
 	FROM txsvc.producers
 	WHERE prefix = $1 AND visible_before < ceiling`
 

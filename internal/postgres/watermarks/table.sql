@@ -1,8 +1,3 @@
--- macro: all_understand_tracking
--- Processes that do not understand tracked rows (format < 2) register every ten
--- minutes, so they count as gone after eleven.
-NOT EXISTS (SELECT FROM txsvc.producers WHERE format < 2 AND seen_at > clock_timestamp() - interval '11 minutes')
-
 -- macro: to_pending
 -- The assignments that make a tracked row explicitly pending. attempts = 1 tells the
 -- next holder to find out what was already sent. The lease counts from the decision,
@@ -22,17 +17,15 @@ delivery = 'tracked' AND {producer_of(t)} = @prefix
 -- Writes the first watermark of a process, or the first after watermarks were lost.
 -- It never lowers a value, because the database may execute a write that timed out
 -- after later writes.
-INSERT INTO txsvc.producers AS p (prefix, format, visible_before, ended_before, ceiling, passed_before, exceptions)
-VALUES (@prefix, 2, @visible_before, @ended_before, @ceiling, @passed_before, @exceptions)
+INSERT INTO txsvc.producers AS p (prefix, visible_before, ended_before, ceiling, passed_before, exceptions)
+VALUES (@prefix, @visible_before, @ended_before, @ceiling, @passed_before, @exceptions)
 ON CONFLICT (prefix) DO UPDATE
-SET format = 2,
-    seen_at = clock_timestamp(),
+SET seen_at = clock_timestamp(),
     visible_before = greatest(p.visible_before, @visible_before),
     ended_before = greatest(p.ended_before, @ended_before),
     ceiling = greatest(p.ceiling, @ceiling),
     passed_before = CASE WHEN p.ceiling > @ceiling THEN p.passed_before ELSE @passed_before END,
-    exceptions = CASE WHEN p.ceiling > @ceiling THEN p.exceptions ELSE @exceptions END
-RETURNING {all_understand_tracking};
+    exceptions = CASE WHEN p.ceiling > @ceiling THEN p.exceptions ELSE @exceptions END;
 
 
 -- name: flush
@@ -42,8 +35,7 @@ RETURNING {all_understand_tracking};
 UPDATE txsvc.producers
 SET seen_at = clock_timestamp(), visible_before = @visible_before, ended_before = @ended_before,
     ceiling = @ceiling, passed_before = @passed_before, exceptions = @exceptions
-WHERE prefix = @prefix AND ceiling = ANY (@earlier_ceilings)
-RETURNING {all_understand_tracking};
+WHERE prefix = @prefix AND ceiling = ANY (@earlier_ceilings);
 
 
 -- name: HandOver

@@ -21,13 +21,13 @@ type Tracker struct {
 	attempts  []*attempt          // under way, or visible but not yet flushed; sorted by created, which is unique
 	tracked   map[string]*attempt // attempts with tracked rows, by transaction id
 	handOvers []*attempt          // attempts that wait to be handed over
-	// tracks says whether rows may be tracked. They must begin before the
-	// ceiling, and not before mark, unless they are exceptions. mark is the
+	stopped   bool                // no further row is tracked
+	// A tracked row must begin before the ceiling, which is zero until the first
+	// flush. It must not begin before mark, unless it is an exception. mark is the
 	// latest watermark that was written, or may have been.
-	tracks, stopped bool
-	mark, ceiling   int64
-	lastCeiling     int64 // ceiling of the last snapshot; no two snapshots have the same
-	behind          bool  // there are visible messages that the last watermark has not passed
+	mark, ceiling int64
+	lastCeiling   int64 // ceiling of the last snapshot; no two snapshots have the same
+	behind        bool  // there are visible messages that the last watermark has not passed
 }
 
 type attempt struct {
@@ -101,7 +101,7 @@ func (s *Tracker) Track(began time.Time, id string) bool {
 		return false
 	case a.tracked:
 		return true
-	case !s.tracks || s.stopped:
+	case s.stopped:
 		return false
 	case a.created < s.mark && !a.excepted, a.created >= s.ceiling:
 		return false
@@ -371,13 +371,11 @@ func (s *Tracker) hold(w *snapshot, a *attempt) {
 	w.visible = min(w.visible, a.created)
 }
 
-// markWritten records that a snapshot is in the database. tracks says whether all
-// processes on the database understand tracked rows.
-func (s *Tracker) markWritten(w snapshot, tracks bool) {
+// markWritten records that a snapshot is in the database.
+func (s *Tracker) markWritten(w snapshot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.tracks = tracks
 	s.ceiling = w.ceiling
 
 	for _, a := range w.handOvers {

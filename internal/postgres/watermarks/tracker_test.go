@@ -24,14 +24,14 @@ type fakeDatabase struct {
 	down atomic.Bool // no Write is executed
 }
 
-func (f *fakeDatabase) Write(_ context.Context, _ string, w watermarks.Watermark) (bool, error) {
+func (f *fakeDatabase) Write(_ context.Context, _ string, w watermarks.Watermark) error {
 	if f.down.Load() {
-		return false, errors.New("away")
+		return errors.New("away")
 	}
 	f.last = w
 	err := f.err
 	f.err = nil
-	return true, err
+	return err
 }
 
 func (*fakeDatabase) Forget(context.Context, string) error { return nil }

@@ -148,8 +148,8 @@ func TestCheckConfigTellsPlaces(t *testing.T) {
 	}
 }
 
-// check-config refuses the paths that the first release refused for a kind. It
-// accepts those of all later routes.
+// check-config refuses the reserved paths for a kind. It accepts those of all
+// other routes.
 func TestCheckConfigRefusesPathsOfTheAPI(t *testing.T) {
 	t.Parallel()
 	document, err := os.ReadFile("../../../openapi.yaml")

@@ -3,7 +3,6 @@ package commands
 import (
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"testing"
 
@@ -48,8 +47,7 @@ var deniedToService = []string{
 }
 
 // TestPublishersOfOneDatabase: the publisher of one database cannot publish in
-// another. A member of txsvc_publisher can, until the owner follows the advice
-// of txsvc doctor.
+// another.
 func TestPublishersOfOneDatabase(t *testing.T) {
 	t.Parallel()
 	live := servicetest.NewEnv(t)
@@ -68,24 +66,6 @@ func TestPublishersOfOneDatabase(t *testing.T) {
 	publish := `set role ` + role + `; select txsvc.publish('t', 'k', 'x')`
 	e2e.ExecIn(t, staging, publish)
 	e2e.WantDenied(t, live.DatabaseURL, publish)
-
-	live.Exec(`grant txsvc_publisher to ` + role)
-	defer live.Exec(`revoke txsvc_publisher from ` + role)
-	e2e.ExecIn(t, live.DatabaseURL, publish)
-
-	const narrow = "revoke all on all functions in schema txsvc from txsvc_publisher"
-	_, findings := e2e.RunDoctor(live)
-	if !slices.ContainsFunc(findings, func(f e2e.Finding) bool {
-		return strings.Contains(f.Found, role) && strings.HasSuffix(f.Do, narrow)
-	}) {
-		t.Errorf("txsvc doctor: got %+v, want the role, and the way to narrow its right", findings)
-	}
-
-	live.Exec(narrow)
-	e2e.WantDenied(t, live.DatabaseURL, publish)
-	if _, findings := e2e.RunDoctor(live); e2e.HasFinding(findings, "warning", "rights", "") {
-		t.Errorf("txsvc doctor after its advice: got %+v, want no warning about rights", findings)
-	}
 }
 
 func testGrants(t *testing.T, admin string) {

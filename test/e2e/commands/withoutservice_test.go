@@ -43,7 +43,7 @@ kinds:
 
 	var got string
 	const declared = `SELECT string_agg(name || ' ' || ordered, ', ' ORDER BY name)
-		FROM txsvc.topics JOIN txsvc.senders ON topic = name`
+		FROM txsvc.topics JOIN txsvc.sending ON topic = name`
 	if err := e.DB.QueryRow(t.Context(), declared).Scan(&got); err != nil {
 		t.Fatal(err)
 	}

@@ -42,8 +42,8 @@ func TestBoundedUnderOverload(t *testing.T) {
 
 // TestBoundedSizeOfRequests: before it commits, the service refuses JSON
 // that is nested too deeply, numbers with too many digits, and results that are
-// too large. It still returns oversized results that an earlier version has
-// committed.
+// too large. A transaction whose stored result is too large can still be
+// read.
 func TestBoundedSizeOfRequests(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)

@@ -135,7 +135,7 @@ func TestIdempotentAfterReload(t *testing.T) {
 			t.Fatalf("%s %s: got %d %v", r.route, r.body, status, fields)
 		}
 	}
-	e.Exec(`UPDATE txsvc.transactions SET path = NULL WHERE id LIKE 'earlier-%'`) // as in earlier releases
+	e.Exec(`UPDATE txsvc.transactions SET path = NULL WHERE id LIKE 'earlier-%'`)
 
 	want := make(map[request]map[string]any)
 	for _, r := range requests {
@@ -195,7 +195,7 @@ func TestIdempotentAfterReloadWithKeys(t *testing.T) {
 	s.assertCode(oldKind, "POST /v1/removed", removed, http.StatusCreated, nil)
 	s.assertCode(oldKind, "POST /v1/renamed", bodyWithID("earlier", ""), http.StatusCreated, nil)
 	s.assertCode(oldKind, "POST /v1/left", bodyWithID("left", ""), http.StatusCreated, nil)
-	e.Exec(`UPDATE txsvc.transactions SET path = NULL WHERE id = 'acme/earlier'`) // as in earlier releases
+	e.Exec(`UPDATE txsvc.transactions SET path = NULL WHERE id = 'acme/earlier'`)
 	s.reload(kindsAfter)
 
 	s.assertCode(oldKind, "POST /v1/renamed", renamed, http.StatusCreated, nil)

@@ -25,7 +25,7 @@ kinds:
 `
 
 // TestStartWhileBrokerIsDown: replicas start without the only broker, and
-// without name servers. They commit outbox kinds like older replicas, and
+// without name servers. They commit outbox kinds like running replicas, and
 // nothing calls the topic missing.
 func TestStartWhileBrokerIsDown(t *testing.T) {
 	t.Parallel()

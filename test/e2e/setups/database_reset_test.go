@@ -136,7 +136,7 @@ topics: {%[1]s: {ordered: true}}
 	s.Ready()
 	assertWorks("dropped")
 
-	change(`DELETE FROM txsvc.senders; DELETE FROM txsvc.topic_queues;
+	change(`DELETE FROM txsvc.sending; DELETE FROM txsvc.topic_queues;
 		DELETE FROM txsvc.producers; DELETE FROM txsvc.cursor_key`)
 	s.Ready()
 	assertWorks("deleted")

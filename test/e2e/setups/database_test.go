@@ -90,8 +90,7 @@ func TestStalledUploadsOfOneTenant(t *testing.T) {
 	}
 }
 
-// TestKindsKeepTheirPaths: routes that came after the first release take no path
-// from a kind.
+// TestKindsKeepTheirPaths: a route that is not reserved takes no path from a kind.
 func TestKindsKeepTheirPaths(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
@@ -133,7 +132,7 @@ func TestPassiveDuringRestore(t *testing.T) {
 
 	restore := func(statements string) {
 		t.Helper()
-		for table, key := range map[string]string{"transactions": "id", "senders": "topic", "retention": "only_row"} {
+		for table, key := range map[string]string{"transactions": "id", "sending": "topic, batch", "retention": "only_row"} {
 			e.Exec(strings.NewReplacer("NAME", table, "COLUMN", key).Replace(statements))
 		}
 	}
@@ -141,7 +140,7 @@ func TestPassiveDuringRestore(t *testing.T) {
 		CREATE TABLE dumped_NAME AS TABLE txsvc.NAME; TRUNCATE txsvc.NAME`)
 
 	s.MustPost("/v1/transactions", e2e.CountedRequest("half", "first", "k"), http.StatusServiceUnavailable)
-	s.AwaitNotReady("lack their primary keys: retention, senders, transactions")
+	s.AwaitNotReady("lack their primary keys: retention, sending, transactions")
 	e.Start().AwaitNotReady("is incomplete")
 
 	restore(`INSERT INTO txsvc.NAME TABLE dumped_NAME; ALTER TABLE txsvc.NAME ADD PRIMARY KEY (COLUMN)`)

@@ -96,10 +96,8 @@ func TestIdle(t *testing.T) {
 	e.AwaitAllSent()
 }
 
-// TestUnreadableMessages: a message that an earlier release has accepted, and
-// that PostgreSQL cannot print, is parked and stops nobody else. A topic that
-// cannot be taken at all shows in the log and in /readyz, and stops no other
-// topic.
+// TestUnreadableMessages: a topic that cannot be taken shows in the log and in
+// /readyz, and stops no other topic.
 func TestUnreadableMessages(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
@@ -111,16 +109,7 @@ func TestUnreadableMessages(t *testing.T) {
 	e.Config = e.WriteConfig(fmt.Sprintf("topics: {%s: {ordered: true}, %s: {}}\n", e.Topic, other))
 	s := e.Start().Ready()
 
-	e.Exec(fmt.Sprintf(`BEGIN; SELECT txsvc.publish('%s', id, 'x', id => id)
-		FROM unnest('{before,unreadable,after}'::text[]) AS id;
-		UPDATE txsvc.published SET selector_arg = ('[' || repeat('1e131071,', 9000) || '1]')::jsonb
-		WHERE id = 'unreadable'; COMMIT`, e.Topic))
-	s.AwaitDelivery("before")
-	s.AwaitDelivery("after")
-	s.AwaitLog("a published message is parked, because it cannot be read", 1)
-	s.AwaitDegraded("parked", "parked")
-
-	e.Exec(fmt.Sprintf(`ALTER TABLE txsvc.senders ADD CONSTRAINT broken
+	e.Exec(fmt.Sprintf(`ALTER TABLE txsvc.sending ADD CONSTRAINT broken
 		CHECK (topic <> '%s' OR seqs IS NULL) NOT VALID`, other))
 	e.Exec(fmt.Sprintf(`SELECT txsvc.publish('%s', 'k', 'x', id => 'stalled'),
 		txsvc.publish('%s', 'k', 'x', id => 'beside')`, other, e.Topic))
@@ -128,6 +117,6 @@ func TestUnreadableMessages(t *testing.T) {
 	s.AwaitLog("failed to read published messages from the database", 1)
 	s.AwaitDegraded("published:"+other, "cannot read published messages")
 
-	e.Exec(`ALTER TABLE txsvc.senders DROP CONSTRAINT broken`)
+	e.Exec(`ALTER TABLE txsvc.sending DROP CONSTRAINT broken`)
 	s.AwaitDelivery("stalled")
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/e2e"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
@@ -200,16 +199,6 @@ func (w *offerer) offerSettings(proxied bool) {
 		}
 	}
 
-	// Earlier releases stored such rows.
-	_, err := w.DB.Exec(w.T.Context(), `INSERT INTO txsvc.published
-		(topic, seq, uniq_key, reserved, ordered, parent, shard_key, traceparent, body, created_at)
-		VALUES ($1, nextval('txsvc.seq'), $2, false, true, chr(1), 'settings', chr(2), 'x', now())`,
-		w.Topic, remoting.UniqKey())
-	if err != nil {
-		w.T.Fatal(err)
-	}
-
-	w.accepted++
 	w.publishWith("", "", `'settings', 'last'`)
 }
 

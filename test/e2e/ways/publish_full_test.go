@@ -118,7 +118,7 @@ func TestPublishManyInDoubt(t *testing.T) {
 	s.Stop()
 
 	e.Exec(fmt.Sprintf(publish, servicetest.CreateNumbers, e.Topic, "key-", inDoubt))
-	e.Exec(`UPDATE txsvc.senders SET sender = 'dead', until = now(),
+	e.Exec(`UPDATE txsvc.sending SET sender = 'dead', until = now(),
 		brokers = '{broker-a}', queues = '{0}', selectors = '{hash}', reasons = '{""}',
 		(seqs, routes) = (SELECT array_agg(seq ORDER BY seq), array_agg(1) FROM txsvc.published)`)
 

@@ -43,7 +43,9 @@ func TestClearMessages(t *testing.T) {
 
 	publish()
 	assertUnsent(3)
-	assertRefused(`SET LOCAL ROLE txsvc_publisher; SELECT txsvc.clear_messages()`, "42501")
+	role := "shop_" + e.Group[2:]
+	e.Exec(`CREATE ROLE ` + role + `; SELECT txsvc.grant_publish('` + role + `')`)
+	assertRefused(`SET LOCAL ROLE `+role+`; SELECT txsvc.clear_messages()`, "42501")
 
 	e.Start().Ready()
 	await.True(t, servicetest.RecoverLimit, "the service has seen the broker", func() bool {

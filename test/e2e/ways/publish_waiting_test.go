@@ -26,8 +26,7 @@ func publishRange(e *servicetest.Env, key string, from, to int, more string) {
 
 // TestPublishBeforeTopic: messages wait for a topic that does not exist yet,
 // and /readyz and doctor say so. When the topic is there, they become visible
-// by themselves and in order, together with those that an earlier release has
-// parked meanwhile.
+// by themselves and in order.
 func TestPublishBeforeTopic(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
@@ -36,12 +35,7 @@ func TestPublishBeforeTopic(t *testing.T) {
 	e.AwaitTopic()
 	s.Stop()
 
-	publishRange(e, `'key-' || n % 3`, 1, 20, "")
-	e.Exec(`WITH gone AS (DELETE FROM txsvc.published RETURNING *)
-		UPDATE txsvc.transactions t SET lease_until = 'infinity',
-		last_error = 'the selector chooses no queue: topic does not exist',
-			ordered = true, seq = gone.seq, body = gone.body FROM gone WHERE t.id = gone.id`)
-	publishRange(e, `'key-' || n % 3`, 21, 40, "")
+	publishRange(e, `'key-' || n % 3`, 1, 40, "")
 	e.Exec(`UPDATE txsvc.transactions SET created_at = created_at - interval '1 hour';
 		UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
 

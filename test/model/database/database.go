@@ -18,9 +18,6 @@ type Config struct {
 	FaultRate    float64       // the share of statements with a fault
 	MaxLocalTime time.Duration // the longest time of a local transaction, without waiting for locks
 	SlowRate     float64       // the share of local transactions that take as long as their timeout, or longer
-	// For this long after the start, a replica of an older version keeps the
-	// others from tracking rows.
-	OldReplicaFor time.Duration
 }
 
 // Observer is notified at the moment when a row changes. Delivered is called when
@@ -146,7 +143,6 @@ func New(w *world.World, config Config, observer Observer) *Database {
 		senders:   make(map[string]sender),
 		changed:   make(chan struct{}),
 	}
-	d.producers["old"] = producer{format: 1, seenAt: d.now().Add(config.OldReplicaFor - oldProducerTimeout)}
 
 	return d
 }

@@ -11,7 +11,6 @@ import (
 
 // producer is the entry of a process that uses the database.
 type producer struct {
-	format                  int // 1: an older version without tracked rows; 2: the current version
 	seenAt                  time.Time
 	visible, ended, ceiling time.Time // see watermarks.Watermark
 	passed                  time.Time
@@ -19,16 +18,11 @@ type producer struct {
 }
 
 // coversRow reports whether the message of a tracked row is visible, according to
-// the watermark of its process. Processes of the previous version compare only
-// with p.visible.
+// the watermark of its process.
 func (p *producer) coversRow(r *Row) bool {
 	return r.CreatedAt.Before(p.visible) ||
 		r.CreatedAt.Before(p.passed) && !slices.ContainsFunc(p.exceptions, r.CreatedAt.Equal)
 }
-
-// oldProducerTimeout is how long a process of format 1 keeps all others from tracking
-// rows, after it was last seen.
-const oldProducerTimeout = 11 * time.Minute
 
 // isVisible reports whether the message of a tracked row is visible. The caller
 // holds the mutex.
@@ -59,9 +53,8 @@ func (r *Row) makeExplicit() {
 type producerTable struct{ s *Store }
 
 // Write implements watermarks.Database.
-func (t producerTable) Write(ctx context.Context, prefix string, w watermarks.Watermark) (tracks bool, err error) {
-	type writeResult struct{ tracks, lost bool }
-	result, err := statement(ctx, t.s, "watermark", prefix, func() writeResult {
+func (t producerTable) Write(ctx context.Context, prefix string, w watermarks.Watermark) error {
+	lost, err := statement(ctx, t.s, "watermark", prefix, func() bool {
 		lost := t.s.d.writeWatermark(prefix, w)
 		if t.s.w.Tracing() {
 			t.s.w.Trace("database", "watermark of %s: %s, but %d from %s, ceiling %s, %v handed over, lost: %t",
@@ -69,13 +62,13 @@ func (t producerTable) Write(ctx context.Context, prefix string, w watermarks.Wa
 				formatSeconds(w.Ceiling),
 				w.HandOver, lost)
 		}
-		return writeResult{t.s.d.allSupportTracking(), lost}
+		return lost
 	})
 
-	if err == nil && result.lost {
-		err = watermarks.ErrLost
+	if err == nil && lost {
+		return watermarks.ErrLost
 	}
-	return result.tracks, err
+	return err
 }
 
 // writeWatermark stores a process's watermark, and hands over the rows that it names.
@@ -99,7 +92,6 @@ func (d *Database) writeWatermark(prefix string, w watermarks.Watermark) (lost b
 	}
 
 	p := producer{
-		format:     2,
 		seenAt:     d.now(),
 		visible:    w.VisibleBefore,
 		ended:      w.EndedBefore,
@@ -135,17 +127,6 @@ func (d *Database) writeWatermark(prefix string, w watermarks.Watermark) (lost b
 	}
 
 	return lost
-}
-
-// allSupportTracking reports whether all recently seen processes support
-// tracked rows. The caller holds the mutex.
-func (d *Database) allSupportTracking() bool {
-	for _, p := range d.producers {
-		if p.format < 2 && p.seenAt.After(d.now().Add(-oldProducerTimeout)) {
-			return false
-		}
-	}
-	return true
 }
 
 // Last implements watermarks.Database.
@@ -217,7 +198,7 @@ func (t producerTable) OwnHalf(ctx context.Context, prefix, id, uniqKey string) 
 func (t producerTable) UnderWay(ctx context.Context, prefix string, by time.Time) (bool, error) {
 	return statement(ctx, t.s, "under way", prefix, func() bool {
 		p, ok := t.s.d.producers[prefix]
-		return ok && p.format == 2 && !p.ended.After(by) && p.seenAt.After(t.s.d.aLeaseAgo())
+		return ok && !p.ended.After(by) && p.seenAt.After(t.s.d.aLeaseAgo())
 	})
 }
 

@@ -85,19 +85,19 @@ func TestWatermarks(t *testing.T) {
 			VisibleBefore: began["visible"], PassedBefore: began["visible"], EndedBefore: began["visible"],
 			Ceiling: ceiling,
 		}
-		f.got(f.watermarks.Write(f.ctx, prefix, first)).want(true)
+		f.do(f.watermarks.Write(f.ctx, prefix, first))
 
 		second := watermarks.Watermark{
 			VisibleBefore: began["exception"], Exceptions: []time.Time{began["exception"]},
 			PassedBefore: began["open"], EndedBefore: began["exception"], HandOver: []string{"handed over"},
 			Ceiling: ceiling.Add(time.Second), After: []time.Time{ceiling},
 		}
-		f.got(f.watermarks.Write(f.ctx, prefix, second)).want(true)
+		f.do(f.watermarks.Write(f.ctx, prefix, second))
 
 		// A late first watermark lowers nothing, and a watermark whose predecessor
 		// is missing is refused.
-		f.got(f.watermarks.Write(f.ctx, prefix, first)).want(true)
-		_, err := f.watermarks.Write(f.ctx, prefix, watermarks.Watermark{
+		f.do(f.watermarks.Write(f.ctx, prefix, first))
+		err := f.watermarks.Write(f.ctx, prefix, watermarks.Watermark{
 			VisibleBefore: ceiling, PassedBefore: ceiling, EndedBefore: ceiling,
 			Ceiling: ceiling.Add(time.Minute), After: []time.Time{ceiling},
 		})

@@ -11,14 +11,14 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// sender is a topic's row in txsvc.senders.
+// sender is a topic's row in txsvc.sending.
 type sender struct {
 	token  int64               // changes whenever sending begins or ends
 	until  time.Time           // after this time, no broker can execute anything that the process has sent
 	routes map[int64]txn.Route // of the messages that are being sent, by sequence number; nil: the topic is free
 }
 
-// changePublished makes a change of txsvc.published and txsvc.senders, which a
+// changePublished makes a change of txsvc.published and txsvc.sending, which a
 // crash undoes until it is on the disk. The change must replace rows of these
 // tables, not modify them. The caller holds the mutex.
 func (d *Database) changePublished(change func()) {

@@ -134,7 +134,7 @@ WITH pending AS MATERIALIZED (
 SELECT topic, queue_id, in_doubt, lost FROM pending
 WHERE broker = $2 AND decided_at < $1 AND (in_doubt OR lost)
 UNION
-SELECT topic COLLATE "default", -1, true, false FROM txsvc.senders
+SELECT topic COLLATE "default", -1, true, false FROM txsvc.sending
 WHERE seqs IS NOT NULL AND until < $1 + $3::interval
 UNION
 SELECT '', -1, true, false FROM pending HAVING count(*) = 100000;
@@ -363,8 +363,7 @@ page AS (
 SELECT id, uniq_key, topic, broker, queue_id, lease_epoch, at,
 CASE WHEN attempts > 1 OR delivered_at IS NULL THEN decided_at ELSE at END AS earliest,
 delivery = 'delivered' OR NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-    AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-        OR t.created_at = ANY (p.exceptions)))) AS is_confirmed, has_body FROM page AS t ORDER BY at, seq, created_at;
+    AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) AS is_confirmed, has_body FROM page AS t ORDER BY at, seq, created_at;
 
 
 -- $1: result_kinds
@@ -373,9 +372,8 @@ PREPARE losses_selectSentRow AS
 SELECT id, uniq_key, topic, broker, queue_id, lease_epoch, greatest(delivered_at, decided_at, created_at),
 CASE WHEN attempts > 1 OR delivered_at IS NULL THEN decided_at ELSE greatest(delivered_at, decided_at, created_at) END AS earliest,
 delivery = 'delivered' OR NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-    AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-        OR t.created_at = ANY (p.exceptions)))) AS is_confirmed, body IS NOT NULL OR drops_body IS NULL
-            AND (kind = ANY ($1) OR kind IN (SELECT unnest(result_kinds) FROM txsvc.topics))
+    AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) AS is_confirmed, body IS NOT NULL OR drops_body IS NULL
+        AND (kind = ANY ($1) OR kind IN (SELECT unnest(result_kinds) FROM txsvc.topics))
 FROM txsvc.transactions t WHERE id = $2 AND delivery IN ('delivered', 'tracked');
 
 

@@ -31,13 +31,6 @@ SELECT
         WHERE relnamespace = to_regnamespace('txsvc') AND relname IN ('api_keys', 'publishers', 'migrations_core')
             AND has_table_privilege(oid, 'INSERT, UPDATE, DELETE, TRUNCATE') AND NOT pg_has_role(relowner, 'USAGE')
         ORDER BY 1),
-    ARRAY(SELECT DISTINCT pg_get_userbyid(m.member)::text FROM pg_auth_members m
-        WHERE m.roleid = to_regrole('txsvc_publisher')
-            AND NOT to_jsonb(m) @> '{"inherit_option": false, "set_option": false}'
-            AND EXISTS (SELECT FROM pg_proc p WHERE p.pronamespace = to_regnamespace('txsvc') AND p.proname = 'publish'
-                AND has_function_privilege(m.roleid, p.oid, 'EXECUTE')
-                AND has_schema_privilege(m.roleid, p.pronamespace, 'USAGE'))
-        ORDER BY 1),
     ARRAY(SELECT DISTINCT pg_get_userbyid(a.grantee)::text FROM pg_proc p, aclexplode(p.proacl) a, pg_proc behind
         WHERE p.pronamespace = to_regnamespace('txsvc') AND p.proname = 'publish' AND a.grantee <> 0
             AND behind.pronamespace = p.pronamespace

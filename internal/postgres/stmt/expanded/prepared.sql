@@ -24,11 +24,7 @@ WITH due AS MATERIALIZED (
 ),
 claimed AS (
     UPDATE txsvc.prepared
-    SET due_at = clock_timestamp() + $4::interval, asked_at = clock_timestamp(), asked = asked + 1,
-        expiry_rule = coalesce(expiry_rule, CASE
-            WHEN due_at >= expires_at AND coalesce(answer, '') = ''
-                AND expires_at - prepared_at NOT BETWEEN interval '11:59:59' AND interval '12:00:01'
-            THEN 'always' ELSE 'if_unknown' END)
+    SET due_at = clock_timestamp() + $4::interval, asked_at = clock_timestamp(), asked = asked + 1
     WHERE id = ANY (ARRAY(SELECT id FROM due))
     RETURNING id, prepared_at, asked, expiry_rule, (expires_at <= asked_at) IS TRUE AS expired
 )
@@ -46,20 +42,13 @@ WHERE t.state = 'prepared';
 PREPARE prepared_claimOthers AS
 WITH due AS MATERIALIZED (
     SELECT id FROM txsvc.prepared
-    WHERE kind <> ALL ($1) AND due_at <= now() AND coalesce(expiry_rule, CASE
-        WHEN due_at >= expires_at AND coalesce(answer, '') = ''
-            AND expires_at - prepared_at NOT BETWEEN interval '11:59:59' AND interval '12:00:01'
-        THEN 'always' ELSE 'if_unknown' END) = 'always'
+    WHERE kind <> ALL ($1) AND due_at <= now() AND expiry_rule = 'always'
         AND expires_at <= clock_timestamp() - $2::interval
     ORDER BY due_at LIMIT $3 FOR UPDATE SKIP LOCKED
 ),
 claimed AS (
     UPDATE txsvc.prepared
-    SET due_at = clock_timestamp() + $4::interval, asked_at = clock_timestamp(), asked = asked + 1,
-        expiry_rule = coalesce(expiry_rule, CASE
-            WHEN due_at >= expires_at AND coalesce(answer, '') = ''
-                AND expires_at - prepared_at NOT BETWEEN interval '11:59:59' AND interval '12:00:01'
-            THEN 'always' ELSE 'if_unknown' END)
+    SET due_at = clock_timestamp() + $4::interval, asked_at = clock_timestamp(), asked = asked + 1
     WHERE id = ANY (ARRAY(SELECT id FROM due))
     RETURNING id, prepared_at, asked, expiry_rule, (expires_at <= asked_at) IS TRUE AS expired
 )

@@ -20,6 +20,13 @@ FROM (WITH RECURSIVE found AS (
 SELECT * FROM found) AS t WHERE $1) AS b WHERE until < statement_timestamp();
 
 
+-- $1: names
+PREPARE published_addBatchLeases AS
+INSERT INTO txsvc.sending (topic)
+SELECT DISTINCT t.name FROM unnest($1::text[]) AS t (name)
+WHERE (SELECT batch FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1) IS NULL;
+
+
 -- $1: kept_topics
 -- $2: lease
 -- $3: topics
@@ -132,10 +139,6 @@ SELECT;
 -- $7: result_kinds
 -- $8: only_own_keys
 PREPARE published_declare AS
-WITH batch_lease AS (
-    INSERT INTO txsvc.senders (topic)
-    SELECT $1::text WHERE (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1) IS NULL
-)
 INSERT INTO txsvc.topics AS t (name, ordered, selector, key_seed, proxied, no_rewind, result_kinds, only_own_keys)
 VALUES ($1, $2, $3, $4, $5, coalesce($6, false), $7, $8)
 ON CONFLICT (name) DO UPDATE
@@ -155,12 +158,17 @@ WHERE (t.ordered, t.selector, t.proxied, t.only_own_keys) <> ($2, $3, $5, $8)
 -- $5: proxied
 -- $6: only_own_keys
 PREPARE published_declareMissing AS
-WITH batch_lease AS (
-    INSERT INTO txsvc.senders (topic) VALUES ($1) ON CONFLICT (topic) DO NOTHING
+WITH declared AS (
+    INSERT INTO txsvc.topics (name, ordered, selector, key_seed, proxied, only_own_keys)
+    VALUES ($1, $2, $3, $4, $5, $6)
+    ON CONFLICT (name) DO NOTHING
+    RETURNING name
+),
+batch_lease AS (
+    INSERT INTO txsvc.sending (topic)
+    SELECT name FROM declared WHERE (SELECT batch FROM txsvc.sending WHERE topic = declared.name ORDER BY batch DESC LIMIT 1) IS NULL
 )
-INSERT INTO txsvc.topics (name, ordered, selector, key_seed, proxied, only_own_keys)
-VALUES ($1, $2, $3, $4, $5, $6)
-ON CONFLICT (name) DO NOTHING;
+SELECT FROM declared;
 
 
 -- $1: tokens
@@ -192,16 +200,6 @@ SET batch = batch + 1, sender = $1, until = clock_timestamp() + $2::interval,
     seqs = $3, routes = $4, brokers = $5, queues = $6,
     selectors = $7, reasons = $8
 WHERE (topic = $9 AND batch >= (SELECT batch FROM txsvc.sending WHERE topic = $9 ORDER BY batch DESC LIMIT 1)) AND coalesce(sender, '') = $10;
-
-
-PREPARE published_moveSenders AS
-WITH moved AS (
-    DELETE FROM ONLY txsvc.senders WHERE topic IS NOT NULL RETURNING *
-)
-INSERT INTO txsvc.sending (topic, sender, until, seqs, routes, brokers, queues, selectors, reasons)
-SELECT topic, sender, until, seqs, routes, brokers, queues, selectors, reasons
-FROM moved
-WHERE topic NOT IN (SELECT topic FROM txsvc.sending_topics());
 
 
 -- $1: topic
@@ -381,15 +379,13 @@ front AS (
         LATERAL (
             SELECT seq, uniq_key, id, reserved, shard_key, created_at, ordered,
                 parent, tag, keys, properties, traceparent, selector_arg, body,
-                (octet_length(body)::bigint
+                octet_length(body)::bigint
                     + coalesce(octet_length(parent), 0)
                     + coalesce(octet_length(tag), 0)
                     + coalesce(octet_length(keys::text), 0)
                     + coalesce(octet_length(properties::text), 0)
-                    + coalesce(octet_length(traceparent), 0)) + CASE
-                    WHEN selector_arg IS NULL THEN 0
-                    WHEN pg_column_size(selector_arg) < 256 AND pg_column_compression(selector_arg) IS NULL
-                        THEN octet_length(selector_arg::text) END AS size
+                    + coalesce(octet_length(traceparent), 0)
+                    + coalesce(octet_length(selector_arg::text), 0) AS size
             FROM txsvc.published
             WHERE topic = t.name AND seq > t.start
                 AND (SELECT (seqs IS NULL) FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1)
@@ -418,7 +414,7 @@ SELECT position, seq, uniq_key, coalesce(id, ''), shard_key, created_at, ordered
             AND (SELECT r.xmax <> 0 AND r.xmax <> r.xmin FROM txsvc.transactions AS r WHERE r.id = front.id)
         THEN NOT EXISTS (SELECT FROM txsvc.transactions AS r WHERE r.id = front.id FOR NO KEY UPDATE SKIP LOCKED)
         ELSE false END AS waits,
-    size, octet_length(body),
+    size,
     CASE WHEN size <= $9 THEN parent END, CASE WHEN size <= $9 THEN tag END, CASE WHEN size <= $9 THEN keys END, CASE WHEN size <= $9 THEN properties END,
     CASE WHEN size <= $9 THEN traceparent END, CASE WHEN size <= $9 THEN selector_arg END, CASE WHEN size <= $9 THEN body END
 FROM front;
@@ -428,7 +424,6 @@ PREPARE published_selectOverdue AS
 WITH topics AS (
     SELECT name FROM txsvc.topics
     UNION SELECT topic FROM txsvc.sending_topics()
-    UNION SELECT topic FROM ONLY txsvc.senders
 )
 SELECT array_agg(name ORDER BY name)
 FROM topics AS t
@@ -443,31 +438,6 @@ SELECT t.name, coalesce(batch_lease.sender, '')
 FROM unnest($1::text[]) AS t (name),
     LATERAL (SELECT sender, seqs FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1) AS batch_lease
 WHERE (seqs IS NULL);
-
-
--- $1: max_arg_size
--- $2: topic
--- $3: seqs
-PREPARE published_selectSizes AS
-SELECT seq,
-    (octet_length(body)::bigint
-        + coalesce(octet_length(parent), 0)
-        + coalesce(octet_length(tag), 0)
-        + coalesce(octet_length(keys::text), 0)
-        + coalesce(octet_length(properties::text), 0)
-        + coalesce(octet_length(traceparent), 0)) + CASE
-        WHEN pg_column_size(selector_arg) > $1 THEN NULL
-        WHEN EXISTS (
-            SELECT FROM (
-                SELECT sum(octet_length(number::text)) OVER (ROWS UNBOUNDED PRECEDING) AS digits
-                FROM jsonb_path_query(selector_arg, 'strict $.** ? (@.type() == "number")') AS number
-            ) AS sums
-            WHERE digits > $1
-        ) THEN NULL
-        ELSE coalesce(octet_length(selector_arg::text), 0) END,
-    octet_length(body)
-FROM txsvc.published
-WHERE topic = $2 AND (seq BETWEEN ($3::bigint[])[1] AND ($3::bigint[])[cardinality($3::bigint[])]) AND (seq = ($3::bigint[])[width_bucket(seq, $3::bigint[])]);
 
 
 -- $1: topics

@@ -116,8 +116,7 @@ waiting_rows AS (
         SELECT * FROM txsvc.transactions
         WHERE created_at >= lower(span) AND created_at < upper(span) AND delivery = 'tracked' OFFSET 0) AS t
     WHERE EXISTS (SELECT FROM unfinished AS p WHERE ((t.created_at >= p.visible_before
-        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-            OR t.created_at = ANY (p.exceptions))) AND t.created_at < p.ceiling
+        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions))) AND t.created_at < p.ceiling
         AND left(t.uniq_key, 20) = p.prefix AND t.delivery = 'tracked'))) AS tracked)
 SELECT count(*) + (SELECT messages FROM published),
     count(*) FILTER (WHERE lease_until = 'infinity'),
@@ -196,8 +195,7 @@ WITH walk AS (
                 WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY ($12) THEN 'delivered'
                 ELSE CASE WHEN t.delivery <> 'tracked' THEN t.delivery
                     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-                        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-                            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+                        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
                     ELSE 'pending' END END = $11) AS matches
     FROM (SELECT * FROM txsvc.transactions) AS t
     WHERE t.created_at > $13 AND t.created_at < $14
@@ -214,8 +212,7 @@ page AS (
     SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS messages_so_far FROM found)
 SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state, CASE WHEN t.delivery <> 'tracked' THEN t.delivery
     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
     ELSE 'pending' END,
 CASE WHEN t.delivery = 'tracked' THEN coalesce(
     (SELECT v.times FROM txsvc.visible v
@@ -259,7 +256,7 @@ ORDER BY page.created_at DESC, page.id DESC;
 PREPARE rows_listByDueTime AS
 WITH walk AS MATERIALIZED (
     SELECT t.*, row_number() OVER (ORDER BY t.deliver_at, t.seq) AS n
-    FROM (SELECT topic FROM txsvc.sending_topics() UNION SELECT topic FROM ONLY txsvc.senders) AS s, LATERAL (
+    FROM txsvc.sending_topics() AS s, LATERAL (
         SELECT id, tenant, shard_key, topic, tag, created_at, requested_at, deliver_at, seq,
             ($1::text IS NULL OR shard_key = $1) AND ($2::text IS NULL OR ($2 = ANY (keys)) IS TRUE)
                 AND ($3::text IS NULL OR coalesce(tenant, '') = $3)
@@ -315,8 +312,7 @@ WITH walk AS (
                 WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY ($12) THEN 'delivered'
                 ELSE CASE WHEN t.delivery <> 'tracked' THEN t.delivery
                     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-                        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-                            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+                        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
                     ELSE 'pending' END END = $11) AS matches
     FROM (SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at,
     t.tenant, t.abandoned, t.lease_until, t.keys FROM txsvc.transactions t
@@ -335,8 +331,7 @@ page AS (
     SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS messages_so_far FROM found)
 SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state, CASE WHEN t.delivery <> 'tracked' THEN t.delivery
     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
     ELSE 'pending' END,
 CASE WHEN t.delivery = 'tracked' THEN coalesce(
     (SELECT v.times FROM txsvc.visible v
@@ -403,8 +398,7 @@ WITH walk AS (
                 WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY ($12) THEN 'delivered'
                 ELSE CASE WHEN t.delivery <> 'tracked' THEN t.delivery
                     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-                        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-                            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+                        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
                     ELSE 'pending' END END = $11) AS matches
     FROM (SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at,
     t.tenant, t.abandoned, t.lease_until, t.keys FROM txsvc.transactions t WHERE t.delivery = 'pending'
@@ -417,8 +411,7 @@ WITH walk AS (
             SELECT * FROM txsvc.transactions
             WHERE created_at >= lower(span) AND created_at < upper(span) AND delivery = 'tracked' OFFSET 0) AS t
         WHERE EXISTS (SELECT FROM unfinished AS p WHERE ((t.created_at >= p.visible_before
-            AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-                OR t.created_at = ANY (p.exceptions))) AND t.created_at < p.ceiling
+            AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions))) AND t.created_at < p.ceiling
             AND left(t.uniq_key, 20) = p.prefix AND t.delivery = 'tracked')))) AS t
     WHERE t.created_at > $13 AND t.created_at < $14
         AND ($15::text IS NULL OR t.created_at <= $16 AND (t.created_at, t.id) < ($16, $15))
@@ -434,8 +427,7 @@ page AS (
     SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS messages_so_far FROM found)
 SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state, CASE WHEN t.delivery <> 'tracked' THEN t.delivery
     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
     ELSE 'pending' END,
 CASE WHEN t.delivery = 'tracked' THEN coalesce(
     (SELECT v.times FROM txsvc.visible v
@@ -502,8 +494,7 @@ WITH walk AS (
                 WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY ($12) THEN 'delivered'
                 ELSE CASE WHEN t.delivery <> 'tracked' THEN t.delivery
                     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-                        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-                            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+                        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
                     ELSE 'pending' END END = $11) AS matches
     FROM (SELECT * FROM txsvc.transactions WHERE delivery = 'scheduled' AND state = 'committed') AS t
     WHERE t.created_at > $13 AND t.created_at < $14
@@ -520,8 +511,7 @@ page AS (
     SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS messages_so_far FROM found)
 SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state, CASE WHEN t.delivery <> 'tracked' THEN t.delivery
     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
     ELSE 'pending' END,
 CASE WHEN t.delivery = 'tracked' THEN coalesce(
     (SELECT v.times FROM txsvc.visible v
@@ -588,8 +578,7 @@ WITH walk AS (
                 WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY ($12) THEN 'delivered'
                 ELSE CASE WHEN t.delivery <> 'tracked' THEN t.delivery
                     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-                        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-                            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+                        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
                     ELSE 'pending' END END = $11) AS matches
     FROM (SELECT * FROM txsvc.transactions WHERE state <> 'committed') AS t
     WHERE t.created_at > $13 AND t.created_at < $14
@@ -606,8 +595,7 @@ page AS (
     SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS messages_so_far FROM found)
 SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state, CASE WHEN t.delivery <> 'tracked' THEN t.delivery
     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
     ELSE 'pending' END,
 CASE WHEN t.delivery = 'tracked' THEN coalesce(
     (SELECT v.times FROM txsvc.visible v
@@ -696,8 +684,7 @@ WITH walk AS (
                 WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY ($12) THEN 'delivered'
                 ELSE CASE WHEN t.delivery <> 'tracked' THEN t.delivery
                     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-                        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-                            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+                        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
                     ELSE 'pending' END END = $11) AS matches
     FROM (SELECT * FROM (
         (SELECT * FROM txsvc.transactions WHERE state <> 'committed' ORDER BY created_at DESC)
@@ -718,8 +705,7 @@ page AS (
     SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS messages_so_far FROM found)
 SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state, CASE WHEN t.delivery <> 'tracked' THEN t.delivery
     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
     ELSE 'pending' END,
 CASE WHEN t.delivery = 'tracked' THEN coalesce(
     (SELECT v.times FROM txsvc.visible v
@@ -1015,8 +1001,7 @@ SELECT * FROM found) AS t WHERE $1) AS t, LATERAL (
 PREPARE rows_selectRow AS
 SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state, CASE WHEN t.delivery <> 'tracked' THEN t.delivery
     WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-            OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
+        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))) THEN 'delivered'
     ELSE 'pending' END,
 CASE WHEN t.delivery = 'tracked' THEN coalesce(
     (SELECT v.times FROM txsvc.visible v
@@ -1038,36 +1023,3 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
     txsvc.may_be_lost(),
     state = 'committed' AND outbox AND result IS NOT NULL AND body IS NULL AND drops_body IS NULL AS result_is_body
 FROM txsvc.transactions t WHERE id = $2;
-
-
--- $1: limit
-PREPARE rows_unpark AS
-WITH locked AS MATERIALIZED (
-    SELECT t.id FROM txsvc.transactions t
-    WHERE (t.delivery = 'pending' AND t.lease_until = 'infinity') AND (t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}'))
-        AND (t.kind = 'txsvc.publish' AND t.broker = '') AND t.last_error LIKE 'the selector chooses no queue: %'
-    ORDER BY (t.created_at + interval '0') LIMIT $1
-    FOR UPDATE SKIP LOCKED),
-redelivered AS (
-    UPDATE txsvc.transactions t
-    SET last_error = NULL,
-        attempts = 0,
-        lease_until = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN clock_timestamp() END,
-        body = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.body END,
-        parent = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.parent END,
-        seq = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.seq END,
-        ordered = t.ordered AND NOT (t.kind = 'txsvc.publish' AND t.broker = '')
-    WHERE t.id = ANY (ARRAY(SELECT id FROM locked))
-    RETURNING t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered),
-published_again AS (
-    INSERT INTO txsvc.published (topic, seq, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
-        tag, keys, properties, traceparent, selector_arg, body, created_at)
-    SELECT t.topic, coalesce(t.seq, nextval('txsvc.seq')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant,
-        t.shard_key, nullif(t.tag, ''), t.keys, t.properties, t.traceparent, t.selector_arg, t.body, t.created_at
-    FROM txsvc.transactions t JOIN redelivered USING (id)
-    WHERE (t.kind = 'txsvc.publish' AND t.broker = '')
-    ORDER BY t.created_at),
-recorded AS (
-    INSERT INTO txsvc.history (transaction_id, event, by, detail)
-    SELECT id, 'redelivered', NULL, 'it was parked without a queue, and now waits for one' FROM redelivered)
-SELECT FROM redelivered;

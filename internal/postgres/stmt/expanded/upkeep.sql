@@ -15,8 +15,7 @@ WITH removed AS (
         SELECT ctid FROM txsvc.transactions t
         WHERE ctid >= $1::tid AND ctid < $2::tid AND delivery <> 'pending' AND state <> 'prepared'
             AND (delivery <> 'tracked' OR NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND (t.created_at >= p.visible_before
-                AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-                    OR t.created_at = ANY (p.exceptions)))))
+                AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions)))))
             AND decided_at < clock_timestamp()
                 - CASE WHEN abandoned THEN $3::interval ELSE $4::interval END
         FOR UPDATE SKIP LOCKED))

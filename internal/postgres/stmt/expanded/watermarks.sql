@@ -48,8 +48,7 @@ PREPARE watermarks_flush AS
 UPDATE txsvc.producers
 SET seen_at = clock_timestamp(), visible_before = $1, ended_before = $2,
     ceiling = $3, passed_before = $4, exceptions = $5
-WHERE prefix = $6 AND ceiling = ANY ($7)
-RETURNING NOT EXISTS (SELECT FROM txsvc.producers WHERE format < 2 AND seen_at > clock_timestamp() - interval '11 minutes');
+WHERE prefix = $6 AND ceiling = ANY ($7);
 
 
 -- $1: retention
@@ -58,8 +57,7 @@ PREPARE watermarks_forget AS
 DELETE FROM txsvc.producers p
 WHERE seen_at < clock_timestamp() - $1::interval AND prefix <> $2
     AND NOT EXISTS (SELECT FROM txsvc.transactions t WHERE ((t.created_at >= p.visible_before
-        AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
-            OR t.created_at = ANY (p.exceptions))) AND t.created_at < p.ceiling
+        AND (t.created_at >= p.passed_before OR t.created_at = ANY (p.exceptions))) AND t.created_at < p.ceiling
         AND left(t.uniq_key, 20) = p.prefix AND t.delivery = 'tracked'));
 
 
@@ -101,17 +99,15 @@ SELECT EXISTS (SELECT FROM txsvc.producers WHERE prefix = $1)
 -- $5: passed_before
 -- $6: exceptions
 PREPARE watermarks_register AS
-INSERT INTO txsvc.producers AS p (prefix, format, visible_before, ended_before, ceiling, passed_before, exceptions)
-VALUES ($1, 2, $2, $3, $4, $5, $6)
+INSERT INTO txsvc.producers AS p (prefix, visible_before, ended_before, ceiling, passed_before, exceptions)
+VALUES ($1, $2, $3, $4, $5, $6)
 ON CONFLICT (prefix) DO UPDATE
-SET format = 2,
-    seen_at = clock_timestamp(),
+SET seen_at = clock_timestamp(),
     visible_before = greatest(p.visible_before, $2),
     ended_before = greatest(p.ended_before, $3),
     ceiling = greatest(p.ceiling, $4),
     passed_before = CASE WHEN p.ceiling > $4 THEN p.passed_before ELSE $5 END,
-    exceptions = CASE WHEN p.ceiling > $4 THEN p.exceptions ELSE $6 END
-RETURNING NOT EXISTS (SELECT FROM txsvc.producers WHERE format < 2 AND seen_at > clock_timestamp() - interval '11 minutes');
+    exceptions = CASE WHEN p.ceiling > $4 THEN p.exceptions ELSE $6 END;
 
 
 -- $1: prefix
