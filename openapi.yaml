@@ -1041,9 +1041,9 @@ paths:
       tags: [operations]
       summary: Consumer groups that have given messages up
       description: |
-        Lists the groups that read a topic of the service, and have messages in their dead-letter topic. A dead letter stays there until the
-        broker deletes it by age. The service waits 2 s at most for the brokers. If a broker does not answer, a right is missing, or the
-        service is behind a proxy, `complete` is false and `detail` says why.
+        Counts the dead letters of each group: those of the service's topics, as far as the key may see their transactions. A dead letter
+        stays until the broker deletes it by age, and is open until it is replayed. The service waits 2 s at most for the brokers. If a broker
+        does not answer, a right is missing, or the service is behind a proxy, `complete` is false and `detail` says why.
       parameters:
         - $ref: '#/components/parameters/RequestID'
       responses:
@@ -1059,11 +1059,152 @@ paths:
                 $ref: '#/components/schemas/DeadLetters'
               example:
                 groups:
-                  - {group: billing, topics: [orders], count: 2, newest_at: '2024-05-17T09:30:00.104000Z'}
+                  - {group: billing, topics: [orders], count: 2, newest_at: '2024-05-17T09:30:00.104000Z', open: 0, newest_open_at: null}
                 complete: true
                 detail: null
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/dead-letters/messages:
+    get:
+      operationId: listDeadLetterMessages
+      tags: [operations]
+      summary: The messages that consumer groups have given up
+      description: |
+        Lists dead letters of the service's topics, oldest first, as far as the key may see their transactions. A key with a tenant or
+        with limits to kinds sees none without a transaction. The service waits 5 s at most for the brokers. If `complete` is false, dead
+        letters may be missing, and an empty list does not mean that there are none.
+      parameters:
+        - name: group
+          in: query
+          description: Only those of this consumer group.
+          schema: {$ref: '#/components/schemas/GroupName'}
+        - name: topic
+          in: query
+          description: Only those of this topic.
+          schema: {$ref: '#/components/schemas/FilterText'}
+        - name: transaction
+          in: query
+          description: Only those of the transaction or further message with this id.
+          schema: {$ref: '#/components/schemas/FilterText'}
+        - name: message_id
+          in: query
+          description: Only those with this message id.
+          schema: {$ref: '#/components/schemas/FilterText'}
+        - name: since
+          in: query
+          description: Only those that were given up from then on.
+          schema: {type: string, format: date-time}
+        - name: until
+          in: query
+          description: Only those that were given up until then.
+          schema: {type: string, format: date-time}
+        - name: state
+          in: query
+          description: A dead letter is open until it is replayed.
+          schema: {type: string, enum: [open, replayed, all], default: open}
+        - name: payload
+          in: query
+          description: Add the bodies, which needs the scope `read:payload`. A page then ends early after 1 MiB of bodies.
+          schema: {type: boolean, default: false}
+        - name: limit
+          in: query
+          description: How many dead letters at most.
+          schema: {type: integer, minimum: 1, maximum: 200, default: 50}
+        - name: cursor
+          in: query
+          description: The `next_cursor` of the page before.
+          schema: {type: string, minLength: 1}
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: One page.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DeadLetterPage'
+              example:
+                items:
+                  - group: billing
+                    topic: orders
+                    message_id: 7F0000010A2C18B4AAC27E5D1F3C0001
+                    transaction: order-2024-000017
+                    kind: orders
+                    keys: [customer-42]
+                    tag: created
+                    tries: 17
+                    dead_at: '2024-05-17T09:30:00.104000Z'
+                    replayed_at: null
+                    broker: broker-a
+                    offset: 0
+                next_cursor: null
+                complete: true
+                detail: null
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/dead-letters/replays:
+    post:
+      operationId: replayDeadLetters
+      tags: [operations]
+      summary: Hand dead letters to their consumer group again
+      description: |
+        Hands the group's open dead letters to that group alone, as far as `GET /v1/dead-letters/messages` would list them for the key. Each
+        message keeps its id, topic and properties, and gets all its tries again. The group may be stopped. A replay needs the scope
+        `operate`, and leaves an audit record.
+
+        An ordered group behind a proxy is moved back to the message, so it also reads the later messages of that queue again. `repeats`
+        counts them. That needs a key without a tenant and without limits to kinds.
+
+        Repeating is safe, and so is hanging up: a dead letter stays open until the broker has accepted it. The answer can take minutes. An
+        instance runs two replays at once, and answers 503 `overloaded` to more. A stop or a reload of the instance interrupts them.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ReplayRequest'
+            examples:
+              all:
+                summary: Count all open dead letters of a group
+                value: {group: billing, reason: the tax service is back, dry_run: true}
+              one:
+                summary: Replay the message of one transaction
+                value: {group: billing, transaction: order-2024-000017, reason: the address is fixed, dry_run: false}
+      responses:
+        '200':
+          description: |
+            One JSON object on each line, of the schema `ReplayLine`: `progress` about once a second, and at last the `result` or an `error`.
+            An answer that ends without either was cut off.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/x-ndjson:
+              schema:
+                type: string
+              example: |
+                {"result":{"dry_run":false,"selected":36,"replayed":36,"failed":0,"repeats":0,"complete":true,"detail":null}}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/BehindProxy'}
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
         '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
@@ -3341,21 +3482,159 @@ components:
     GroupDeadLetters:
       type: object
       additionalProperties: false
-      required: [group, topics, count, newest_at]
+      required: [group, topics, count, newest_at, open, newest_open_at]
       properties:
         group:
           type: string
         topics:
           type: array
           items: {type: string}
-          description: The service's topics that the group reads, as far as the key may use them.
+          description: The topics of these dead letters.
         count:
           type: integer
           format: int64
-          description: The group's dead letters from all its topics, including those that were replayed.
+          description: The group's dead letters, including those that were replayed.
         newest_at:
           type: string
           format: date-time
+        open:
+          type: integer
+          format: int64
+          description: Those that were not replayed.
+        newest_open_at:
+          type: [string, 'null']
+          format: date-time
+    GroupName:
+      type: string
+      description: The name of a consumer group.
+      pattern: ^[A-Za-z0-9_%|-]{1,255}$
+    DeadLetterPage:
+      type: object
+      additionalProperties: false
+      required: [items, next_cursor, complete, detail]
+      properties:
+        items:
+          type: array
+          maxItems: 200
+          items: {$ref: '#/components/schemas/DeadLetter'}
+        next_cursor:
+          type: [string, 'null']
+          description: Null on the last page.
+        complete:
+          type: boolean
+        detail:
+          type: [string, 'null']
+          description: Why dead letters may be missing.
+    DeadLetter:
+      type: object
+      description: A message that a consumer group has given up. If it fails again after a replay, it becomes another dead letter.
+      additionalProperties: false
+      required: [group, topic, message_id, transaction, kind, keys, tag, tries, dead_at, replayed_at, broker, offset]
+      properties:
+        group:
+          type: string
+        topic:
+          type: string
+          description: To which the message was published.
+        message_id:
+          type: string
+        transaction:
+          type: [string, 'null']
+          description: The id of its transaction, or of the further message. A key without a tenant gets a tenant's id as `tenant/id`.
+        kind:
+          type: [string, 'null']
+        keys:
+          type: array
+          items: {type: string}
+        tag:
+          type: [string, 'null']
+        tries:
+          type: integer
+          description: How often the group has tried. Orderly consumers of Go and gRPC do not tell the broker, so their dead letters show 1.
+        dead_at:
+          type: string
+          format: date-time
+          description: When the group gave it up, by the broker's clock.
+        replayed_at:
+          type: [string, 'null']
+          format: date-time
+          description: Null while it is open.
+        broker:
+          type: string
+        offset:
+          type: integer
+          format: int64
+          description: In the group's dead-letter topic at that broker.
+        payload:
+          description: The body, if the request has asked for it. Null if it is not JSON, or if the broker has just deleted it.
+        payload_base64:
+          type: string
+          description: A body that is not JSON, in Base64.
+    ReplayRequest:
+      type: object
+      description: The fields `topic` to `until` narrow the replay, as they narrow the list.
+      additionalProperties: false
+      required: [group, reason, dry_run]
+      properties:
+        group: {$ref: '#/components/schemas/GroupName'}
+        reason:
+          type: string
+          minLength: 1
+          maxLength: 500
+          description: For the audit record.
+        dry_run:
+          type: boolean
+          description: Only count, and change nothing.
+        topic: {$ref: '#/components/schemas/FilterText'}
+        transaction: {$ref: '#/components/schemas/FilterText'}
+        message_id: {$ref: '#/components/schemas/FilterText'}
+        since:
+          type: string
+          format: date-time
+        until:
+          type: string
+          format: date-time
+          description: Must not be before `since`.
+        again:
+          type: boolean
+          description: Also replay those that were replayed before.
+    ReplayLine:
+      type: object
+      description: One line of the answer of `POST /v1/dead-letters/replays`. It has one of these fields.
+      additionalProperties: false
+      properties:
+        progress: {$ref: '#/components/schemas/Replayed'}
+        result: {$ref: '#/components/schemas/Replayed'}
+        error: {$ref: '#/components/schemas/Problem'}
+    Replayed:
+      type: object
+      additionalProperties: false
+      required: [dry_run, selected, replayed, failed, repeats, complete, detail]
+      properties:
+        dry_run:
+          type: boolean
+        selected:
+          type: integer
+          format: int64
+          description: The dead letters that matched when the replay began. A concurrent replay can take some of them.
+        replayed:
+          type: integer
+          format: int64
+          description: Those that the group will get. In a dry run, those that it would get.
+        failed:
+          type: integer
+          format: int64
+          description: Those that stay open.
+        repeats:
+          type: integer
+          format: int64
+          description: Other messages that an ordered group behind a proxy reads again.
+        complete:
+          type: boolean
+          description: False if some have failed, or if the service cannot see all dead letters.
+        detail:
+          type: [string, 'null']
+          description: Why it is not complete.
     AcceptedQueues:
       type: object
       description: The accepted list, when a selector of the topic has `refuse`.

@@ -141,6 +141,29 @@ func (c *Client) send(ctx context.Context, r request, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, c.retry.AttemptTimeout)
 	defer cancel()
 
+	response, err := c.open(ctx, r)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+
+	body, err := readAnswer(r, response)
+	if err != nil {
+		return err
+	}
+
+	mediaType, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
+	if mediaType != "application/json" || len(body) > maxAnswerSize {
+		return foreignProblem(response, "the answer is not from txsvc, or larger than 16 MiB")
+	}
+	if err := json.Unmarshal(body, into); err != nil {
+		return foreignProblem(response, "the answer does not have the format of txsvc's API")
+	}
+	return nil
+}
+
+// open sends the request once. The caller has to close the body of the response.
+func (c *Client) open(ctx context.Context, r request) (*http.Response, error) {
 	target := c.base + r.path
 	if len(r.query) > 0 {
 		target += "?" + r.query.Encode()
@@ -148,7 +171,7 @@ func (c *Client) send(ctx context.Context, r request, into any) error {
 
 	req, err := http.NewRequestWithContext(ctx, r.method, target, bytes.NewReader(r.body))
 	if err != nil {
-		return fmt.Errorf("client: %w", err)
+		return nil, fmt.Errorf("client: %w", err)
 	}
 
 	for name, values := range r.header {
@@ -162,27 +185,23 @@ func (c *Client) send(ctx context.Context, r request, into any) error {
 
 	response, err := c.http.Do(req)
 	if err != nil {
-		return fmt.Errorf("client: %w", err)
+		return nil, fmt.Errorf("client: %w", err)
 	}
-	defer response.Body.Close()
 
+	return response, nil
+}
+
+// readAnswer returns the body of a successful answer, and a *[Problem] for any other.
+func readAnswer(r request, response *http.Response) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerSize+1))
 	if err != nil {
-		return fmt.Errorf("client: reading the answer to %s %s: %w", r.method, r.path, err)
+		return nil, fmt.Errorf("client: reading the answer to %s %s: %w", r.method, r.path, err)
 	}
 
 	if response.StatusCode < 200 || response.StatusCode > 299 {
-		return parseProblem(response, body)
+		return nil, parseProblem(response, body)
 	}
-
-	mediaType, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
-	if mediaType != "application/json" || len(body) > maxAnswerSize {
-		return foreignProblem(response, "the answer is not from txsvc, or larger than 16 MiB")
-	}
-	if err := json.Unmarshal(body, into); err != nil {
-		return foreignProblem(response, "the answer does not have the format of txsvc's API")
-	}
-	return nil
+	return body, nil
 }
 
 // retryAfter reads the header Retry-After, which has seconds or a date.

@@ -107,6 +107,34 @@ CREATE TABLE txsvc.cursor_key (
     CONSTRAINT cursor_key_only_row_check CHECK (only_row)
 );
 
+CREATE TABLE txsvc.dead_letter_queues (
+    consumer_group text COLLATE "C" NOT NULL,
+    broker text COLLATE "C" NOT NULL,
+    first_offset bigint NOT NULL,
+    end_offset bigint NOT NULL,
+    last_at timestamp with time zone,
+    missing_since timestamp with time zone,
+    CONSTRAINT dead_letter_queues_pkey PRIMARY KEY (consumer_group, broker)
+);
+
+CREATE TABLE txsvc.dead_letters (
+    consumer_group text COLLATE "C" NOT NULL,
+    broker text COLLATE "C" NOT NULL,
+    queue_offset bigint NOT NULL,
+    dead_at timestamp with time zone NOT NULL,
+    topic text COLLATE "C" NOT NULL,
+    message_id text COLLATE "C" NOT NULL,
+    transaction_id text COLLATE "C" NOT NULL,
+    tenant text NOT NULL,
+    kind text NOT NULL,
+    tag text NOT NULL,
+    keys text[] NOT NULL,
+    tries integer NOT NULL,
+    replayed_at timestamp with time zone,
+    CONSTRAINT dead_letters_pkey PRIMARY KEY (consumer_group, broker, queue_offset)
+);
+CREATE INDEX dead_letters_by_time ON txsvc.dead_letters USING btree (dead_at);
+
 CREATE TABLE txsvc.flushes (
     at timestamp with time zone NOT NULL DEFAULT now()
 );
@@ -2045,6 +2073,6 @@ DROP PROCEDURE txsvc.run_escaped;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143,144,145,146,147,148,149,150,151]), true;
+    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143,144,145,146,147,148,149,150,151,152]), true;
 
 RESET check_function_bodies;

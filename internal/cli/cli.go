@@ -84,6 +84,7 @@ type commands struct {
 	Topics      topicsCommand      `cmd:"" help:"Create topics."`
 	Route       routeCommand       `cmd:"" help:"Show the queues of shard keys, accept changed queues, or retire a broker."`
 	Tx          txCommand          `cmd:"" help:"Show, list and decide transactions, and redeliver their messages."`
+	DeadLetters deadLettersCommand `cmd:"" help:"List the messages that consumer groups have given up, and replay them."`
 	Reconcile   reconcileCommand   `cmd:"" help:"Compare delivered messages with the brokers' queues, and optionally resend missing messages."`
 	Tail        tailCommand        `cmd:"" help:"Print the messages of a topic as they arrive."`
 	SQL         sqlCommand         `cmd:"" name:"sql" help:"Run SQL statements in the database of TXSVC_DATABASE_URL, or of a running txsvc dev."`

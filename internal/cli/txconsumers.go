@@ -94,7 +94,7 @@ func (c *txGet) messageConsumerLines(ctx context.Context, id string) (lines []st
 		switch offsets := fmt.Sprintf(" (group at offset %d, message at %d)", g.Offset, answer.Offset); {
 		case g.GaveUp != nil && *g.GaveUp:
 			lines = append(lines, g.Group+" has given the message up: it is a dead letter in %DLQ%"+g.Group+
-				", and stays there after a replay (docs/consumers.md#dead-letters)")
+				", and stays there after a replay (txsvc dead-letters list --group "+g.Group+" shows the open ones)")
 		case g.Passed == nil:
 			lines = append(lines, g.Group+" is not known: "+g.Detail)
 		case *g.Passed && g.GaveUp == nil:

@@ -27,6 +27,7 @@ type Config struct {
 	Routes       Routes
 	HalfMessages api.HalfMessages
 	Consumers    api.Consumers
+	DeadLetters  DeadLetters
 	Messages     api.Messages
 	Reconciler   operator.Reconciler // nil: the service is behind a proxy
 	Losses       operator.Losses
@@ -63,8 +64,8 @@ type Config struct {
 	Stopping <-chan struct{}
 
 	// Replaced is closed when another handler takes the new requests after a
-	// reload; nil: never. Like Stopping, it interrupts reconciliations, which
-	// can take minutes.
+	// reload; nil: never. Like Stopping, it interrupts reconciliations and replays,
+	// which can take minutes.
 	Replaced <-chan struct{}
 }
 
@@ -96,6 +97,12 @@ type Routes interface {
 	operator.Routes
 }
 
+// DeadLetters has the methods of deadletters.Service that the handlers call.
+type DeadLetters interface {
+	api.DeadLetters
+	operator.Replayer
+}
+
 func (c *Config) apiHandlers(bodies *input.Bodies, auditor *audit.Auditor) *api.Handlers {
 	kinds := make(permit.Kinds, len(c.Kinds))
 	for _, kind := range c.Kinds {
@@ -110,6 +117,7 @@ func (c *Config) apiHandlers(bodies *input.Bodies, auditor *audit.Auditor) *api.
 		Routes:       c.Routes,
 		HalfMessages: c.HalfMessages,
 		Consumers:    c.Consumers,
+		DeadLetters:  c.DeadLetters,
 		Messages:     c.Messages,
 		Kinds:        kinds,
 		Topics:       c.Topics,
@@ -127,6 +135,7 @@ func (c *Config) operatorHandlers(bodies *input.Bodies, auditor *audit.Auditor) 
 		Records:      c.Records,
 		Routes:       c.Routes,
 		Reconciler:   c.Reconciler,
+		Replayer:     c.DeadLetters,
 		Losses:       c.Losses,
 		Activity:     c.Activity,
 		Audit:        c.Audit,

@@ -3,10 +3,8 @@ package http_test
 import (
 	"context"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -20,13 +18,6 @@ func (partialConsumers) Consumption(context.Context, string, txn.Queue, string) 
 		{Group: "at", Offset: new(int64(4))}, {Group: "beyond", Offset: new(int64(5))},
 		{Group: "hidden", Detail: "no right"},
 	}, GaveUp: map[string]bool{"at": false, "beyond": true}}
-}
-
-func (partialConsumers) DeadLetters(_ context.Context, isWanted func(string) bool) txn.DeadLetters {
-	topics := slices.DeleteFunc([]string{"foreign", "orders"}, func(topic string) bool { return !isWanted(topic) })
-	return txn.DeadLetters{Detail: "no right", Groups: []txn.GroupDeadLetters{
-		{Group: "beyond", Topics: topics, Count: 2, NewestAt: time.Unix(0, 0)},
-	}}
 }
 
 func (partialConsumers) Lags(_ context.Context, _ string, queues []txn.Queue) txn.Lags {
@@ -56,10 +47,6 @@ func TestConsumers(t *testing.T) {
 			`{"group":"at","offset":4,"passed":false,"gave_up":false,"detail":null}`,
 			`{"group":"beyond","offset":5,"passed":true,"gave_up":true,"detail":null}`,
 			`{"group":"hidden","offset":null,"passed":null,"gave_up":null,"detail":"no right"}`,
-			`"complete":false,"detail":"no right"`,
-		},
-		"/v1/dead-letters": {
-			`{"group":"beyond","topics":["orders"],"count":2,"newest_at":"1970-01-01T00:00:00`,
 			`"complete":false,"detail":"no right"`,
 		},
 		"/v1/topics/orders/usage": {

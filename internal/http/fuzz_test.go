@@ -342,7 +342,7 @@ func FuzzList(f *testing.F) {
 func FuzzOperations(f *testing.F) {
 	paths := []string{
 		"/v1/decisions", "/v1/transactions/o-1/commit", "/v1/transactions/o-1/rollback",
-		"/v1/redeliveries", "/v1/reconciliations",
+		"/v1/redeliveries", "/v1/reconciliations", "/v1/dead-letters/replays",
 	}
 	for i, body := range []string{
 		`[{"id":"a","decision":"commit","result":{"a":1}},{"id":"b","decision":"rollback"}]`,

@@ -95,11 +95,15 @@ func addRoutes(r chi.Router, c *Config) error {
 	r.Get("/v1/topics", g.handle(access.ScopeRead, apps.ListTopics))
 	r.Get("/v1/topics/{topic}/queues", g.handle(access.ScopeRead, apps.GetTopicQueues))
 
-	// Consumer groups: whether they have passed a message, their lags beside
-	// each queue's share of the shard keys, and the messages that they have given up.
+	// Consumer groups: whether they have passed a message, and their lags beside
+	// each queue's share of the shard keys.
 	r.Get("/v1/transactions/{id}/consumers", g.handle(access.ScopeRead, apps.GetConsumers))
 	r.Get("/v1/topics/{topic}/usage", g.handle(access.ScopeRead, apps.GetTopicUsage))
-	r.Get("/v1/dead-letters", g.handle(access.ScopeRead, apps.ListDeadLetters))
+
+	// Messages that consumer groups have given up: count, list or replay them.
+	r.Get("/v1/dead-letters", g.handle(access.ScopeRead, apps.CountDeadLetters))
+	r.Get("/v1/dead-letters/messages", g.handle(access.ScopeRead, apps.ListDeadLetters))
+	r.Post("/v1/dead-letters/replays", g.handle(access.ScopeOperate, bodies.WithBody(ops.ReplayDeadLetters)))
 
 	// Half messages that nobody has committed or rolled back yet.
 	r.Get("/v1/half-messages", g.handle(access.ScopeRead, apps.ListHalfMessages))

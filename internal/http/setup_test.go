@@ -258,6 +258,7 @@ func (h *harness) config() httpapi.Config {
 		Routes:       h.routes,
 		HalfMessages: &h.halfMessages,
 		Consumers:    partialConsumers{},
+		DeadLetters:  partialDeadLetters{},
 		Messages:     h.messages,
 		Reconciler:   &h.reconciler,
 		Losses:       &h.reconciler,

@@ -34,6 +34,7 @@ const queryTables = `SELECT seq, fingerprint, path FROM txsvc.transactions
 		AND (NULL::txsvc.brokers).run_changed AND 'txsvc.schedule_as'::regproc IS NOT NULL
 		AND 'txsvc.revision'::regproc IS NOT NULL AND 'txsvc.declare_topic'::regproc IS NOT NULL
 		AND 'txsvc.readable_settings'::regproc IS NOT NULL AND 'txsvc.receipts'::regclass IS NOT NULL
+		AND 'txsvc.dead_letters'::regclass IS NOT NULL
 		LIMIT 0 FOR UPDATE`
 
 // Check returns an error unless the database answers, has the service's tables,

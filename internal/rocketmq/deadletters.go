@@ -3,12 +3,14 @@ package rocketmq
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
-	"sync"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/txsvc/txsvc/internal/deadletters"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -16,85 +18,147 @@ import (
 // This file reads the messages that consumer groups have given up. An orderly consumer
 // sends such a message to any broker, so each search asks all of them.
 
-// DeadLetters returns the dead letters of the groups that read a topic for which
-// isWanted holds. It returns when ctx ends.
-func (ix *Index) DeadLetters(ctx context.Context, isWanted func(topic string) bool) txn.DeadLetters {
-	groups, brokers, err := ix.findDeadLetterTopics(ctx)
-	if err != nil {
-		return txn.DeadLetters{Detail: "the name servers do not list their topics"}
-	}
+// deadLetterBatchSize is the most that a broker returns for one pull by default.
+const deadLetterBatchSize = 32
 
-	var mu sync.Mutex
-	all := make([]txn.GroupDeadLetters, len(groups))
-	details := make([]string, len(brokers))
-
-	var wg sync.WaitGroup
-	for b, broker := range brokers {
-		wg.Go(func() {
-			var reads errgroup.Group
-			reads.SetLimit(maxConcurrentOffsetReads)
-			for g, group := range groups {
-				reads.Go(func() error {
-					topics, queues, err := ix.readDeadLetters(ctx, broker, group)
-
-					mu.Lock()
-					defer mu.Unlock()
-					all[g].Group = group
-					addDeadLetters(&all[g], slices.DeleteFunc(topics, func(t string) bool { return !isWanted(t) }), queues)
-
-					return err
-				})
-			}
-			details[b] = describeReadError(broker, "the dead letters of all groups", reads.Wait())
-		})
-	}
-	wg.Wait()
-
-	all = slices.DeleteFunc(all, func(g txn.GroupDeadLetters) bool { return g.Count == 0 || len(g.Topics) == 0 })
-	return txn.DeadLetters{Groups: all, Detail: cmp.Or(details...)}
-}
-
-// findDeadLetterTopics returns the groups that have a dead-letter topic, and the
-// brokers that may have it.
-func (ix *Index) findDeadLetterTopics(ctx context.Context) (groups, brokers []string, err error) {
+// DeadLetterGroups implements deadletters.Brokers.
+func (ix *Index) DeadLetterGroups(ctx context.Context) (groups, brokers []string, err error) {
 	groups, err = ix.remote.Reader().GroupsWithDeadLetters(ctx)
-	if err != nil || len(groups) == 0 {
-		return nil, nil, err
+	if err == nil {
+		brokers, err = ix.remote.Masters(ctx)
 	}
 
-	brokers, err = ix.remote.Masters(ctx)
-	return groups, brokers, err
+	switch {
+	case err != nil:
+		return nil, nil, errors.New("the name servers do not list their topics and brokers")
+	case len(brokers) == 0:
+		return nil, nil, errors.New("the name servers list no broker")
+	}
+
+	return groups, brokers, nil
 }
 
-// readDeadLetters returns the topics that the group reads at the broker, and its
-// dead-letter queues there.
-func (ix *Index) readDeadLetters(ctx context.Context, broker, group string) ([]string, []remoting.QueueStats, error) {
-	topics, err := ix.remote.Reader().TopicsOfGroup(ctx, broker, group)
+// SubscribedTopics implements deadletters.Brokers.
+func (ix *Index) SubscribedTopics(ctx context.Context, q deadletters.Queue) ([]string, error) {
+	topics, err := ix.remote.Reader().TopicsOfGroup(ctx, q.Broker, q.Group)
+	return topics, deadLettersError(q, err)
+}
+
+// DeadLetterBounds implements deadletters.Brokers.
+func (ix *Index) DeadLetterBounds(ctx context.Context, q deadletters.Queue) (deadletters.Bounds, error) {
+	queues, err := ix.remote.Reader().TopicStats(ctx, q.Broker, remoting.DeadLetterPrefix+q.Group)
+	if len(queues) == 0 {
+		return deadletters.Bounds{}, deadLettersError(q, err)
+	}
+
+	// A broker uses only queue 0, even if an operator has given the topic more.
+	used := slices.MaxFunc(queues, func(a, b remoting.QueueStats) int { return cmp.Compare(a.End, b.End) })
+	return deadletters.Bounds{First: used.First, End: used.End, LastAt: time.UnixMilli(used.LastStoredAt)}, nil
+}
+
+// ReadDeadLetters implements deadletters.Brokers.
+func (ix *Index) ReadDeadLetters(
+	ctx context.Context, q deadletters.Queue, offset int64,
+) (letters []deadletters.Letter, next int64, err error) {
+	pulled, err := ix.pullDeadLetters(ctx, q, offset, deadLetterBatchSize)
 	if err != nil {
-		return nil, nil, err
+		return nil, 0, deadLettersError(q, err)
 	}
 
-	queues, err := ix.remote.Reader().TopicStats(ctx, broker, remoting.DeadLetterPrefix+group)
-	return topics, queues, err
+	for i := range pulled.Messages {
+		letters = append(letters, toDeadLetter(q, &pulled.Messages[i]))
+	}
+
+	return letters, pulled.NextOffset, nil
 }
 
-func addDeadLetters(to *txn.GroupDeadLetters, topics []string, queues []remoting.QueueStats) {
-	to.Topics = append(to.Topics, topics...)
-	slices.Sort(to.Topics)
-	to.Topics = slices.Compact(to.Topics)
+// DeadLetterBody implements deadletters.Brokers.
+func (ix *Index) DeadLetterBody(ctx context.Context, l *deadletters.Letter) ([]byte, error) {
+	pulled, err := ix.pullDeadLetters(ctx, l.Queue, l.Offset, 1)
+	if m := findLetter(pulled.Messages, l); m != nil {
+		return m.Body, nil
+	}
 
-	for _, q := range queues {
-		to.Count += q.End - q.First
-		if at := time.UnixMilli(q.LastStoredAt); at.After(to.NewestAt) {
-			to.NewestAt = at.UTC()
+	return nil, deadLettersError(l.Queue, err)
+}
+
+func (ix *Index) pullDeadLetters(
+	ctx context.Context, q deadletters.Queue, offset int64, limit int,
+) (remoting.PullResult, error) {
+	return ix.remote.Reader().Pull(ctx, q.Broker, recoveryGroup, remoting.DeadLetterPrefix+q.Group, 0, offset, limit, 0)
+}
+
+// findLetter returns the message of the letter, or nil. After a loss, another message
+// can have its offset.
+func findLetter(messages []remoting.Message, l *deadletters.Letter) *remoting.Message {
+	for i := range messages {
+		if messages[i].QueueOffset == l.Offset && messages[i].StoredAt == l.DeadAt.UnixMilli() {
+			return &messages[i]
 		}
+	}
+	return nil
+}
+
+func toDeadLetter(q deadletters.Queue, m *remoting.Message) deadletters.Letter {
+	message := fromStoredMessage(q.Broker, m)
+	topic, wasPopped := originalTopic(q.Group, m)
+
+	// A proxy gives a message up when it pops it once too often, without delivering it.
+	tries := int(m.ReconsumeTimes)
+	if wasPopped {
+		tries--
+	}
+
+	return deadletters.Letter{
+		Queue:       q,
+		Offset:      m.QueueOffset,
+		DeadAt:      time.UnixMilli(m.StoredAt),
+		Topic:       topic,
+		MessageID:   deadLetterID(m),
+		Transaction: message.TxID,
+		Kind:        message.Kind,
+		Tag:         message.Tag,
+		Keys:        message.Keys,
+		Tries:       max(1, tries),
+	}
+}
+
+// deadLetterID returns the id that consumers have seen. If the producer has set none,
+// that is the broker's id of the original.
+func deadLetterID(m *remoting.Message) string {
+	return cmp.Or(m.UniqKey(), m.Properties.Get("ORIGIN_MESSAGE_ID"), m.OffsetMsgID())
+}
+
+// originalTopic returns the topic to which a dead letter was published, and whether it
+// has come through the retry topic of consumers that pop.
+func originalTopic(group string, m *remoting.Message) (topic string, wasPopped bool) {
+	topic = m.Properties.Get(remoting.PropRetryTopic)
+	for _, separator := range []string{"_", "+"} {
+		if original, ok := strings.CutPrefix(topic, remoting.RetryPrefix+group+separator); ok {
+			return original, true
+		}
+	}
+
+	return topic, false
+}
+
+// deadLettersError returns an error whose text users may see.
+func deadLettersError(q deadletters.Queue, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case remoting.IsCode(err, remoting.CodeNoPermission) && !remoting.IsForbidden(err):
+		return errors.New("broker " + q.Broker + " does not permit reading a dead-letter topic: " +
+			"allow it with mqadmin updateTopicPerm -p 6")
+	default:
+		return errors.New(describeReadError(q.Broker, "the dead letters of a group", err))
 	}
 }
 
 // findGivenUp returns the value of txn.Consumption.GaveUp. A dead letter keeps the id
 // of its message.
 func (ix *Index) findGivenUp(ctx context.Context, groups []txn.GroupOffset, uniqKey string) map[string]bool {
-	withTopic, brokers, err := ix.findDeadLetterTopics(ctx)
+	withTopic, brokers, err := ix.DeadLetterGroups(ctx)
 	if err != nil {
 		return nil
 	}

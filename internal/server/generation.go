@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/txsvc/txsvc/internal/deadletters"
 	"github.com/txsvc/txsvc/internal/delivery"
 	"github.com/txsvc/txsvc/internal/delivery/inquirer"
 	"github.com/txsvc/txsvc/internal/http"
@@ -48,6 +49,7 @@ type generation struct {
 
 	store             *store.Store
 	mq                *generationClient
+	deadLetters       *deadletters.Service
 	router            *routing.Router
 	service           *flow.Service
 	deliveries        *delivery.Service
@@ -139,6 +141,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 	g.adaptToClient(&flowConfig, &ports)
 
 	g.mq = p.newClient(p.connection.Messaging)
+	g.deadLetters = g.newDeadLetters()
 	g.router = routing.New(plan.Routes(timing), g.mq, g.store, g.registry, log)
 
 	metrics := metrics.New(instruments.In(g.registry))
@@ -205,6 +208,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		Stopping:     p.stopping,
 		Tracer:       p.tracer,
 		Consumers:    mq,
+		DeadLetters:  g.deadLetters,
 		Reconciler:   reconciler,
 		Losses:       store,
 		Memory:       p.requestMemory,

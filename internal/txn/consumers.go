@@ -16,20 +16,6 @@ type Consumption struct {
 	GaveUp map[string]bool
 }
 
-// DeadLetters lists the consumer groups that have given messages up.
-type DeadLetters struct {
-	Groups []GroupDeadLetters // sorted by name
-	Detail string             // for users: why the answer is incomplete; empty: it is complete
-}
-
-// GroupDeadLetters sums up the dead letters of one group. A replay removes none.
-type GroupDeadLetters struct {
-	Group    string
-	Topics   []string // that the group reads, sorted
-	Count    int64
-	NewestAt time.Time
-}
-
 // GroupOffset is the position of a consumer group in one queue.
 type GroupOffset struct {
 	Group  string

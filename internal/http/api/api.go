@@ -25,6 +25,7 @@ type Handlers struct {
 	Routes       Routes
 	HalfMessages HalfMessages
 	Consumers    Consumers
+	DeadLetters  DeadLetters
 	Messages     Messages
 
 	Kinds   permit.Kinds

@@ -25,8 +25,6 @@ type Consumers interface {
 	Consumption(ctx context.Context, topic string, q txn.Queue, uniqKey string) txn.Consumption
 	// Lags returns the lags of the topic's groups in the sorted queues.
 	Lags(ctx context.Context, topic string, queues []txn.Queue) txn.Lags
-	// DeadLetters returns the dead letters of the groups that read a wanted topic.
-	DeadLetters(ctx context.Context, isWanted func(topic string) bool) txn.DeadLetters
 }
 
 // consumersTimeout is how long a request waits for the offsets. A person waits

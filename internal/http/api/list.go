@@ -128,15 +128,22 @@ func (q *listRequest) cursorScope() string {
 	return fmt.Sprintf("%q", fields)
 }
 
-// readListRequest reads the query of a list. It refuses everything that it does
-// not understand, because the client would otherwise get another list than it
-// asked for. Errors are *txn.Error with CodeInvalidRequest, and name the
-// parameter by a pointer such as /limit.
+// readListRequest reads the query of a list of transactions.
 func readListRequest(query string) (listRequest, error) {
 	q := listRequest{limit: defaultLimit}
+	err := readQuery(query, q.set)
+
+	return q, err
+}
+
+// readQuery calls set for each parameter. It refuses everything that set does not
+// understand, because the client would otherwise get another list than it asked for.
+// Errors are *txn.Error with CodeInvalidRequest, and name the parameter by a pointer
+// such as /limit.
+func readQuery(query string, set func(name, value string) (mistake string)) error {
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return q, txn.Invalid(txn.FieldError{Message: "the query cannot be read: " + err.Error()})
+		return txn.Invalid(txn.FieldError{Message: "the query cannot be read: " + err.Error()})
 	}
 
 	var fieldErrors []txn.FieldError
@@ -145,7 +152,7 @@ func readListRequest(query string) (listRequest, error) {
 		if len(values[name]) > 1 {
 			message = "is given more than once"
 		} else {
-			message = q.set(name, values[name][0])
+			message = set(name, values[name][0])
 		}
 		if message != "" {
 			fieldErrors = append(fieldErrors, txn.FieldError{
@@ -156,10 +163,10 @@ func readListRequest(query string) (listRequest, error) {
 	}
 
 	if len(fieldErrors) > 0 {
-		return q, txn.Invalid(fieldErrors...)
+		return txn.Invalid(fieldErrors...)
 	}
 
-	return q, nil
+	return nil
 }
 
 // set sets a parameter. It returns what is wrong with the value, or "".

@@ -1,6 +1,6 @@
 // Package operator has the HTTP handlers for operators: they redeliver and
-// cancel messages, retire brokers, repair losses, and show the activity and the
-// audit records.
+// cancel messages, retire brokers, repair losses, replay dead letters, and show
+// the activity and the audit records.
 //
 // Package http routes the requests, and checks their keys and scopes first.
 package operator
@@ -21,6 +21,7 @@ type Config struct {
 	Records      Records
 	Routes       Routes
 	Reconciler   Reconciler // nil: the service is behind a proxy
+	Replayer     Replayer
 	Losses       Losses
 	Activity     Activity
 	Audit        audit.Store
@@ -29,14 +30,14 @@ type Config struct {
 	Bodies  *input.Bodies
 	Auditor *audit.Auditor
 
-	// Closing either channel interrupts the running reconciliations.
+	// Closing either channel interrupts the running reconciliations and replays.
 	Stopping, Replaced <-chan struct{}
 }
 
 // Handlers answer the requests of operators.
 type Handlers struct {
 	Config
-	comparisons, repairs chan struct{} // one element for each that runs
+	comparisons, repairs, replays chan struct{} // one element for each that runs
 }
 
 // New returns the handlers.
@@ -45,6 +46,7 @@ func New(config Config) *Handlers {
 		Config:      config,
 		comparisons: make(chan struct{}, maxReconciliations),
 		repairs:     make(chan struct{}, maxReconciliations),
+		replays:     make(chan struct{}, maxReplays),
 	}
 }
 

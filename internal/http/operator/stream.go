@@ -111,7 +111,7 @@ func (s *lineStream) fail(err error) error {
 	answer := reply.AnswerTo(err)
 	s.send(lineJSON{Error: new(reply.ProblemOf(s.w, answer))}.encode())
 
-	if rec, ok := s.w.(*reply.Recorder); ok && !errors.Is(err, errInterrupted) {
+	if rec, ok := s.w.(*reply.Recorder); ok && !errors.Is(err, errInterrupted) && !errors.Is(err, errReplayInterrupted) {
 		rec.Err = err
 		rec.Status = answer.Status
 	}

@@ -29,9 +29,9 @@ const HiddenTTL = 10 * time.Minute
 // only reads, for example to share API keys between regions.
 var (
 	writtenTables = []string{
-		"activity", "audit", "backlog", "brokers", "cursor_key", "held_keys", "history", "known_queues", "losses",
-		"prepared", "producers", "published", "receipts", "retention", "retired_brokers", "sending",
-		"topic_queues", "topics", "transactions", "visible",
+		"activity", "audit", "backlog", "brokers", "cursor_key", "dead_letter_queues", "dead_letters",
+		"held_keys", "history", "known_queues", "losses", "prepared", "producers", "published", "receipts",
+		"retention", "retired_brokers", "sending", "topic_queues", "topics", "transactions", "visible",
 	}
 	keyedTables = slices.Concat(writtenTables, []string{"api_keys", "publishers"})
 )

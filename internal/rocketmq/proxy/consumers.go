@@ -18,8 +18,3 @@ func (*Client) Consumption(context.Context, string, txn.Queue, string) txn.Consu
 func (*Client) Lags(context.Context, string, []txn.Queue) txn.Lags {
 	return txn.Lags{Detail: textNoOffsets}
 }
-
-// DeadLetters returns no groups, because a proxy does not show them.
-func (*Client) DeadLetters(context.Context, func(string) bool) txn.DeadLetters {
-	return txn.DeadLetters{Detail: textNoOffsets}
-}

@@ -52,6 +52,9 @@ func (r Reader) TopicsOfGroup(ctx context.Context, broker, group string) ([]stri
 		code:   codeTopicsOfGroup,
 		header: fieldList{{"group", group}},
 	})
+	if IsCode(err, CodeNotSupported) { // RocketMQ 4
+		return r.topicsWithProgress(ctx, broker, group)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +65,29 @@ func (r Reader) TopicsOfGroup(ctx context.Context, broker, group string) ([]stri
 	}
 
 	return list.Topics, nil
+}
+
+// topicPattern finds the topics in the keys of a reply's table; see progressPattern.
+var topicPattern = regexp.MustCompile(`"topic"\s*:\s*"([^"]+)"`)
+
+// topicsWithProgress is TopicsOfGroup at a higher cost, because the broker also looks
+// at each queue.
+func (r Reader) topicsWithProgress(ctx context.Context, broker, group string) (topics []string, err error) {
+	reply, err := r.client.callBroker(ctx, broker, &request{
+		op:     "consumer offsets",
+		code:   codeConsumeStats,
+		header: fieldList{{"consumerGroup", group}},
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	for _, match := range topicPattern.FindAllSubmatch(reply.Body, -1) {
+		topics = append(topics, string(match[1]))
+	}
+	slices.Sort(topics)
+
+	return slices.Compact(topics), nil
 }
 
 // QueueStats describes the messages that a broker has in one queue.

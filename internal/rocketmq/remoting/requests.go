@@ -16,6 +16,7 @@ const (
 	codeGroups           = 300
 	codeHeartbeat        = 34
 	codeUnregister       = 35
+	codeSendBack         = 36
 	codeEndTransaction   = 37
 	codeCheckTransaction = 39 // brokers send it
 	codeRoute            = 105
@@ -32,4 +33,5 @@ const (
 	codeTopicsOfGroup    = 343
 	codeSubscription     = 345
 	codeTopicConfig      = 351
+	codeGroupConfig      = 352
 )

@@ -124,6 +124,14 @@ var accessMatrix = []struct {
 	{"GET /v1/topics/{topic}/usage", "", "", false, "401 401 401  403 200 403 403 403  200 403 200 200"},
 	{"GET /v1/transactions/{id}/consumers", "", "", false, "401 401 401  403 200 403 403 403  404 404 404 200"},
 	{"GET /v1/dead-letters", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
+	{"GET /v1/dead-letters/messages", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
+	{
+		"POST /v1/dead-letters/replays",
+		"",
+		`{"group": "nobody", "dry_run": true, "reason": "test"}`,
+		false,
+		"401 401 401  403 403 403 403 200  200 200 200 200",
+	},
 	{"GET /v1/half-messages", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{
 		"POST /v1/reconciliations",

@@ -66,7 +66,7 @@ func TestDeadLetters(t *testing.T) {
 		billing, mail))
 	o.awaitCommand("tx get good", billing+` has passed the message \(.*\)\n`)
 
-	awaitDeadLetters(o.s, fmt.Sprintf(`^\{"groups":\[\{"group":"%s","topics":\["%s"\],"count":1,"newest_at":"2[^}]*\}\],"complete":true`,
+	awaitDeadLetters(o.s, fmt.Sprintf(`^\{"groups":\[\{"group":"%s","topics":\["%s"\],"count":1,"newest_at":"2[^}]*"open":1,[^}]*\}\],"complete":true`,
 		billing, e.Topic))
 	awaitDeadLetters(stranger.Start().Ready(), `^\{"groups":\[\],"complete":true`)
 }

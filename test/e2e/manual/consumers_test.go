@@ -61,7 +61,6 @@ from unnest('{ordered,node,shop-go,shop-spring}'::text[]) name;`
 // ignores its failure, because their drivers would then report a commit.
 func runDocumentedConsumers(t *testing.T, s *servicetest.Service, dir string) {
 	const keys, each = 3, 6
-	started := time.Now()
 
 	var posted []string // message ids
 	post := func(from, to int) {
@@ -107,18 +106,18 @@ func runDocumentedConsumers(t *testing.T, s *servicetest.Service, dir string) {
 	eventually(`select count(*)::text from txsvc_inbox.messages where message_id ~ '`+strings.Join(posted, "|")+`'`,
 		fmt.Sprint(keys*each))
 
-	// The consumers behind the proxy get a dead letter back by a reset of their group.
-	for name, group := range map[string]string{"python": "ordered", "node": "node"} {
-		forgetAndReset(t, databases[name], e2e.DevSetting(t, dir, "TXSVC_NAMESERVERS"), group, started)
+	for name, group := range map[string]string{"python": "ordered", "node": "node", "go": "shop-go", "spring": "shop-spring"} {
+		giveUpAndReplay(t, databases[name], dir, group)
 	}
 	eventually(`select convert_from(body, 'UTF8') from handled where shard_key = 'twice' order by n`,
 		"first", "other body", "first", "first", "last")
 	eventually(`select count(*)::text from handled where shard_key like 'key-%'`, fmt.Sprint(keys*each))
 }
 
-// forgetAndReset makes the last message look like a dead letter, which has neither
-// a row in the inbox nor an effect. Then it resets the group, as the manual says.
-func forgetAndReset(t *testing.T, db *pgxpool.Pool, nameserver, group string, to time.Time) {
+// giveUpAndReplay makes a dead letter of the last message, which then has neither a row
+// in the inbox nor an effect. It asks the broker as a proxy does after the last try,
+// because 17 tries would take minutes. Then it replays the group's dead letters.
+func giveUpAndReplay(t *testing.T, db *pgxpool.Pool, dir, group string) {
 	t.Helper()
 
 	const forget = `delete from txsvc_inbox.messages where message_id like 'LAST%'; delete from handled where body = 'last'`
@@ -126,11 +125,29 @@ func forgetAndReset(t *testing.T, db *pgxpool.Pool, nameserver, group string, to
 		t.Fatal(err)
 	}
 
-	out, err := devstack.MQAdmin(t.Context(), stacktest.Shared(t).Classpath, []string{nameserver},
-		"resetOffsetByTime", "-g", group, "-t", "orders", "-s", fmt.Sprint(to.UnixMilli()))
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	nameservers := []string{e2e.DevSetting(t, dir, "TXSVC_NAMESERVERS")}
+	e := &servicetest.Env{T: t, DatabaseURL: stacktest.Shared(t).URL, Nameservers: nameservers, Group: "give-up"}
+	e.Connect(remoting.Config{})
+
+	await.Success(t, servicetest.ReadyTimeout, func() error {
+		last, err := e.MQ.Reader().QueryByUniqKey(t.Context(), "broker-a", "orders", "LAST", time.Time{}, time.Time{})
+		if len(last) == 0 {
+			return fmt.Errorf("the index lacks the last message (%v)", err)
+		}
+
+		const codeSendBack = 36
+		_, err = devstack.Request(t.Context(), e.MQ.Status().Brokers[0].Addr, codeSendBack,
+			fmt.Sprintf(`{"group":%q,"offset":"%d","delayLevel":"-1"}`, group, last[0].CommitLogOffset), "")
+		return err
+	})
+
+	await.Success(t, servicetest.ReadyTimeout, func() error {
+		out, err := servicetest.Command(t, nil, "dead-letters", "replay", "--dir", dir, "--group", group, "--reason", "fixed")
+		if err != nil || !strings.Contains(out, "replayed 1 of 1 dead letters") {
+			return fmt.Errorf("%s: got %q (%v), want one replayed dead letter", group, out, err)
+		}
+		return nil
+	})
 }
 
 // wantEndWithoutNameserver checks that a consumer that cannot start ends, so that a

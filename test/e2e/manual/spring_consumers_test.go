@@ -38,7 +38,14 @@ func TestSpringConsumersOnceInEffect(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.Config = e.WriteConfig(fmt.Sprintf("topics: {%s: {}, %s: {}}\n", e.Topic, second))
-	e.Start().Ready()
+	s := e.Start().Ready()
+
+	txsvc, err := servicetest.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	commands := strings.ReplaceAll(e2e.Fenced(t, consumersPage+"#dead-letters", "sh")[0], "txsvc ", txsvc+" ")
+	list, replay, _ := strings.Cut(strings.TrimSpace(commands), "\n")
 
 	_, served := e2e.JDBC(t, e.DatabaseURL)
 	env := []string{
@@ -49,9 +56,9 @@ func TestSpringConsumersOnceInEffect(t *testing.T) {
 		"MARIADB_URL=" + startMariaDB(t),
 		"MARIADB_TOPIC=" + second,
 		"NAMESERVER=" + e.Nameservers[0],
-		"NAMESRV_ADDR=" + e.Nameservers[0],
-		"REPLAY=" + e2e.Fenced(t, consumersPage+"#dead-letters", "sh")[0],
-		"PATH=" + mqadminDir(t) + ":" + os.Getenv("PATH"),
+		"TXSVC_URL=" + s.URL,
+		"LIST=" + list,
+		"REPLAY=" + replay,
 	}
 	maven(t, app, env, "test", "-Pboot3,classic,billing", "-DfailIfNoTests", "-DargLine=-Duser.home="+app)
 }

@@ -42,8 +42,12 @@ func CheckAnswer(to *openapi3filter.RequestValidationInput, status int, header h
 	}
 
 	// OpenAPI 3.1 cannot give the lines of an answer a schema.
+	schema := "ReconciliationLine"
+	if to.Route.Path == "/v1/dead-letters/replays" {
+		schema = "ReplayLine"
+	}
 	for line := range bytes.Lines(body) {
-		if err := validate(to.Route.Spec, to.Route.Spec.Components.Schemas["ReconciliationLine"], line); err != nil {
+		if err := validate(to.Route.Spec, to.Route.Spec.Components.Schemas[schema], line); err != nil {
 			return err
 		}
 	}

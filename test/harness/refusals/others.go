@@ -301,6 +301,26 @@ func (t *table) reconciliations() {
 	}...)
 }
 
+// replays adds mistakes for POST /v1/dead-letters/replays.
+func (t *table) replays() {
+	const notGroup = "must have 1 to 255 letters, digits or the characters _ - % |"
+
+	t.addMalformed(endpoint{"/v1/dead-letters/replays", `"group":"billing","reason":"fixed","dry_run":true`}, []mistake{
+		{"no group", `{"reason":"fixed","dry_run":true}`, "/group", "is required"},
+		{"group with a space", `{"group":"a b","reason":"fixed","dry_run":true}`, "/group", notGroup},
+		{"no reason", `{"group":"billing","dry_run":false}`, "/reason", "is required"},
+		{"no dry_run", `{"group":"billing","reason":"fixed"}`, "/dry_run", "is required"},
+		{"transaction empty", `{%s,"transaction":""}`, "/transaction", "must not be empty"},
+		{
+			"until before since",
+			`{%s,"since":"2030-01-31T12:00:00Z","until":"2030-01-31T11:00:00Z"}`,
+			"/until",
+			"must not be before since",
+		},
+		{"a state", `{%s,"state":"all"}`, "/state", "is not a field of this request"},
+	}...)
+}
+
 // previews adds mistakes for POST /v1/routes/preview.
 func (t *table) previews() {
 	at := endpoint{"/v1/routes/preview", `"shard_key":"a"`}
@@ -441,6 +461,7 @@ func (t *table) methods() {
 		{"GET", "/v1/routes/preview", "POST"},
 		{"GET", "/v1/transactions/a/redeliver", "POST"},
 		{"GET", "/v1/reconciliations", "POST"},
+		{"GET", "/v1/dead-letters/replays", "POST"},
 		{"POST", "/v1/losses", "GET, HEAD"},
 		{"GET", "/v1/brokers/a/gone", "POST"},
 		{"DELETE", "/v1/brokers/a/back", "POST"},

@@ -132,6 +132,7 @@ func All(topic string) []Case {
 	t.batches()
 	t.previews()
 	t.reconciliations()
+	t.replays()
 	t.mediaTypes()
 	t.paths()
 	t.methods()

@@ -44,6 +44,8 @@ def before_call(context, case, kwargs):
             body.setdefault("reason", "a test")
         if "until" in body and "since" in body:
             body["until"] = body["since"]
+    if case.path == "/v1/dead-letters/replays" and "until" in body and "since" in body:
+        body["until"] = body["since"]
     # A tag is one that consumers can subscribe to.
     for message in [body, *(body.get("batch") or [])]:
         tag = message.get("tag") if isinstance(message, dict) else None

@@ -78,8 +78,8 @@ class BillingTest {
 
     // The second replay shows that the inbox skips the dead letters that were handled.
     Files.createFile(new File(dir, "fixed").toPath());
-    replay(3);
-    replay(3);
+    replay(3, "");
+    replay(3, " --again");
     publish("last");
     awaitEffects("billing", "shipping", survivor);
 
@@ -152,14 +152,16 @@ class BillingTest {
   }
 
   private void awaitDeadLetters(int count) {
-    String list = "mqadmin printMsg -t %DLQ%" + topic + "-billing -d false";
-    patiently().until(() -> shell(list), out -> out.split("MSGID: ", -1).length > count);
+    patiently().until(() -> shell(command("LIST")), out -> out.split(" open ", -1).length > count);
   }
 
-  /** Runs the manual's commands. They can time out on a busy machine, and then run again. */
-  private void replay(int count) {
-    String commands = System.getenv("REPLAY").replace("=billing", "=" + topic + "-billing");
-    patiently().until(() -> shell(commands), out -> out.split("CR_SUCCESS", -1).length > count);
+  private void replay(int count, String flags) throws IOException, InterruptedException {
+    assertThat(shell(command("REPLAY") + flags)).contains("replayed " + count + " of " + count);
+  }
+
+  /** Returns one of the manual's commands, for this test's group. */
+  private String command(String name) {
+    return System.getenv(name).replace("--group billing", "--group " + topic + "-billing");
   }
 
   private String shell(String commands) throws IOException, InterruptedException {

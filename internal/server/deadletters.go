@@ -1,0 +1,12 @@
+package server
+
+import (
+	"github.com/txsvc/txsvc/internal/deadletters"
+	"github.com/txsvc/txsvc/internal/postgres/letters"
+)
+
+// newDeadLetters returns the generation's service for dead letters.
+func (g *generation) newDeadLetters() *deadletters.Service {
+	brokers, _ := g.connection.Messaging.(deadletters.Brokers) // nil behind a proxy
+	return deadletters.New(brokers, letters.New(g.store.DB), TopicNames(g.plan.File), g.timing)
+}
