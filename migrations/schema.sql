@@ -584,6 +584,17 @@ BEGIN
 END $function$;
 ');
 
+CREATE OR REPLACE FUNCTION txsvc.await_key(key bigint)
+ RETURNS boolean
+ LANGUAGE sql
+AS '
+    SELECT CASE
+        WHEN pg_catalog.pg_advisory_xact_lock(key) IS NULL THEN false -- never; CASE puts this call first
+        WHEN CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0)
+            THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END
+        THEN txsvc.insert_held_key(key) END
+';
+
 CREATE OR REPLACE FUNCTION txsvc.cancel(id text)
  RETURNS boolean
  LANGUAGE sql
@@ -920,6 +931,15 @@ BEGIN
     DELETE FROM txsvc.transactions WHERE true;
 END ';
 
+CREATE OR REPLACE FUNCTION txsvc.costly()
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE COST 1e+06
+AS '
+BEGIN
+    RETURN true;
+END ';
+
 CREATE OR REPLACE FUNCTION txsvc.count_revival()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -1224,24 +1244,17 @@ AS '
 DECLARE
     locked text := coalesce(pg_catalog.current_setting(''txsvc.locked_keys'', true), '''');
     entry  text := pg_catalog.lpad(pg_catalog.to_hex(key), 17);
-    unused text; -- an assignment costs less than PERFORM
+    unused boolean; -- an assignment costs less than PERFORM
 BEGIN
     IF pg_catalog.strpos(locked, entry) = 0 THEN
         IF pg_catalog.octet_length(locked) < 64 * 17 THEN
-            unused := pg_catalog.set_config(''txsvc.locked_keys'', locked || entry, true);
+            locked := pg_catalog.set_config(''txsvc.locked_keys'', locked || entry, true);
         ELSIF txsvc.hold_key_by_row(key) THEN
             RETURN;
         END IF;
     END IF;
 
-    unused := pg_catalog.pg_advisory_xact_lock(key);
-
-    -- If any transaction locks keys by rows, wait for this key''s row too; see
-    -- txsvc.hold_key_by_row.
-    IF (CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0)
-            THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END) THEN
-        PERFORM txsvc.insert_held_key(key);
-    END IF;
+    unused := txsvc.await_key(key);
 END ';
 
 CREATE OR REPLACE FUNCTION txsvc.may_be_lost()
@@ -1476,6 +1489,15 @@ BEGIN
         USING ERRCODE = ''TX013'';
 END ';
 
+CREATE OR REPLACE FUNCTION txsvc.refuse_repeat(found_at tid)
+ RETURNS void
+ LANGUAGE plpgsql
+AS '
+BEGIN
+    RAISE EXCEPTION ''txsvc: a request is repeated, and gets its stored answer''
+        USING ERRCODE = ''unique_violation'', SCHEMA = ''txsvc'', TABLE = ''transactions'';
+END ';
+
 CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.refuse_result(bytes integer, most integer)
  RETURNS json
@@ -1493,18 +1515,12 @@ CREATE OR REPLACE FUNCTION txsvc.require_new_id(wanted text, seq bigint)
 AS '
 BEGIN
     IF seq IS NOT NULL THEN
-        PERFORM FROM txsvc.published p
+        PERFORM txsvc.refuse_repeat(p.ctid) FROM txsvc.published p
         WHERE p.topic = ANY (ARRAY(SELECT t.name FROM txsvc.topics t ORDER BY t.name)) AND p.seq = require_new_id.seq
             AND coalesce(p.id, p.uniq_key) = wanted;
     END IF;
-    IF NOT FOUND THEN
-        PERFORM FROM txsvc.transactions t WHERE t.id = wanted AND NOT t.abandoned;
-    END IF;
 
-    IF FOUND THEN
-        RAISE EXCEPTION ''txsvc: a request is repeated, and gets its stored answer''
-            USING ERRCODE = ''unique_violation'', SCHEMA = ''txsvc'', TABLE = ''transactions'';
-    END IF;
+    PERFORM txsvc.refuse_repeat(t.ctid) FROM txsvc.transactions t WHERE t.id = wanted AND NOT t.abandoned;
 END ';
 
 CREATE OR REPLACE FUNCTION txsvc.reserve(message text, uniq_key text, owner text, topic text, shard_key text, tag text, keys text[], properties jsonb, content bytea, at timestamp with time zone)

@@ -132,12 +132,21 @@ func (b batch) queueAhead(queries *pgx.Batch) {
 		return
 	}
 
-	queries.Queue(beginReadCommitted)
-	queries.Queue(postgres.FixedPlans)
-	for _, r := range runs {
-		queries.Queue(rows.Ahead, r.runner.rows.AheadArgs(r.row.Topic, r.row.ShardKey))
+	// The statements after COMMIT share a transaction at the session's default
+	// level. That level is read committed, unless the session belongs to a pooler.
+	pooled := runs[0].session.Pooled()
+	if pooled {
+		queries.Queue(beginReadCommitted)
 	}
-	queries.Queue(`COMMIT`)
+
+	queries.Queue(postgres.OrderPlans)
+	for _, r := range runs {
+		queries.Queue(r.runner.rows.Ahead(r.row.Topic, r.row.ShardKey))
+	}
+
+	if pooled {
+		queries.Queue(`COMMIT`)
+	}
 }
 
 // readAhead reads the replies to queueAhead, and sets run.head. It ignores
@@ -148,11 +157,11 @@ func (b batch) readAhead(results pgx.BatchResults) {
 		return
 	}
 
-	// BEGIN and the planner's settings.
-	for range 2 {
-		if _, err := results.Exec(); err != nil {
-			return
-		}
+	if runs[0].session.Pooled() {
+		_, _ = results.Exec() // BEGIN; after an error, each later reply has that error, too
+	}
+	if _, err := results.Exec(); err != nil { // the planner's settings
+		return
 	}
 
 	for _, r := range runs {

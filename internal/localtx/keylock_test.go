@@ -230,12 +230,13 @@ func TestHeadIsFoundWithOnePlan(t *testing.T) {
 	e.Exec(`INSERT INTO txsvc.published (topic, seq, uniq_key, reserved, ordered, shard_key, body, created_at)
 		SELECT topic, -seq, id, false, true, shard_key, '', created_at FROM txsvc.transactions WHERE seq < 0`)
 
+	ahead, _ := e.Store.Ahead("topic-counted", "late-0")
 	sessions := func() (planned, read int) {
 		for _, conn := range append(e.Pool.AcquireAllIdle(t.Context()), e.Side.AcquireAllIdle(t.Context())...) {
 			var n int
 			err := conn.QueryRow(t.Context(),
 				`SELECT coalesce(sum(custom_plans), 0) FROM pg_prepared_statements WHERE statement = $1`,
-				rows.Ahead).Scan(&n)
+				ahead).Scan(&n)
 			conn.Release()
 			if err != nil {
 				t.Fatal(err)
@@ -370,5 +371,27 @@ func TestHeadOfAKeyWithManyRows(t *testing.T) {
 
 	if e.Commit(ordered("counted", "last", "a"))[0].Head {
 		t.Error("got the head of the key, although the ninth row is pending")
+	}
+}
+
+// A message that a kind's SQL publishes comes before the kind's own message of that
+// key, whether the statement is the last one or not.
+func TestOwnMessageFollowsPublishedOnes(t *testing.T) {
+	t.Parallel()
+
+	const publish = `SELECT txsvc.publish('lines', @shard_key, 'x')`
+	e := newPublishing(t,
+		pgtest.WithProgram("last", pgtest.SQL(t, publish)),
+		pgtest.WithProgram("first", pgtest.SQL(t, publish+`; SELECT 1`)))
+
+	for _, kind := range []string{"last", "first"} {
+		a := ordered(kind, kind, kind)
+		a.Kind.Topic = "lines"
+		e.Commit(a)
+
+		if !pgtest.Value[bool](e, `SELECT p.seq < t.seq
+			FROM txsvc.transactions t JOIN txsvc.published p USING (topic, shard_key) WHERE t.id = $1`, kind) {
+			t.Errorf("%s: the kind's own message comes first, want the published one", kind)
+		}
 	}
 }

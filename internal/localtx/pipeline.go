@@ -143,8 +143,8 @@ func (r *run) queueBody(queries *pgx.Batch) error {
 	if err != nil {
 		return err
 	}
-	sql := r.task.Last.Into(row.Text, r.attempt.Kind.Body == txn.BodyResult)
-	queries.Queue(sql, append(append(own[last].Args, r.task.MaxResultSize), row.Args...)...)
+	sql := r.task.Last.Into(row.Text, r.task.MaxResultSize, r.attempt.Kind.Body == txn.BodyResult)
+	queries.Queue(sql, append(own[last].Args, row.Args...)...)
 
 	return nil
 }

@@ -21,11 +21,11 @@ const beginReadCommitted = `BEGIN ISOLATION LEVEL READ COMMITTED`
 // the settings: calls of set_config, with commas between, or "". A pooled session
 // that needs a reset saves its settings first.
 func (r *run) queueCheckedBegin(queries *pgx.Batch, settings string) {
-	id := r.attempt.Request.ID
+	check, args := rows.RequireNewID(r.attempt.Request.ID)
 	checksWithin := r.attempt.MayRepeat && !r.hasSnapshot() && !r.task.SetsMode
 
 	if r.attempt.MayRepeat && !checksWithin {
-		queueApart(queries, rows.RequireNewID, rows.IDArgs(id)...)
+		queueApart(queries, check, args...)
 	}
 	if save := r.reset.Save(); save != "" {
 		queueApart(queries, save)
@@ -35,9 +35,9 @@ func (r *run) queueCheckedBegin(queries *pgx.Batch, settings string) {
 
 	switch {
 	case checksWithin && settings != "": // one statement costs less than two
-		queries.Queue(rows.RequireNewID+`, `+settings, rows.IDArgs(id)...)
+		queries.Queue(`SELECT (`+check+`), `+settings, args...)
 	case checksWithin:
-		queries.Queue(rows.RequireNewID, rows.IDArgs(id)...)
+		queries.Queue(check, args...)
 	case settings != "":
 		queries.Queue(`SELECT ` + settings)
 	}

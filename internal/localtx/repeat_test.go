@@ -49,7 +49,10 @@ func TestRepeatRunsNothing(t *testing.T) {
 				a.Kind.Ordered = tt.ordered
 				return e.Store.Run(t.Context(), a)
 			}
-			pgtest.WantKind(t, run("prepares"), txn.OutcomeCommitted)
+			// An id that txsvc.publish may have made has a check of its own to prepare.
+			for _, id := range []string{"prepares", strings.Repeat("CD", 16)} {
+				pgtest.WantKind(t, run(id), txn.OutcomeCommitted)
+			}
 
 			ids := []string{`it's $2 \`, strings.Repeat("ab", 16), strings.Repeat("AB", 16)}
 			for _, id := range ids {
@@ -63,8 +66,8 @@ func TestRepeatRunsNothing(t *testing.T) {
 			for _, id := range ids {
 				pgtest.WantKind(t, run(id), txn.OutcomeTaken)
 			}
-			if got := pgtest.Value[int](e, readRuns); got != 4 {
-				t.Errorf("got %d runs, want 4", got)
+			if got := pgtest.Value[int](e, readRuns); got != 5 {
+				t.Errorf("got %d runs, want 5", got)
 			}
 		})
 	}

@@ -87,7 +87,7 @@ func (r *run) runBody(ctx context.Context, tx pgx.Tx) (json.RawMessage, error) {
 func execute(ctx context.Context, tx pgx.Tx, w task.Task) (result json.RawMessage, err error) {
 	for i, s := range w.Statements {
 		if w.Last != nil && i == len(w.Statements)-1 {
-			err = tx.QueryRow(ctx, w.Last.Alone(), append(s.Args, w.MaxResultSize)...).Scan((*[]byte)(&result))
+			err = tx.QueryRow(ctx, w.Last.Alone(w.MaxResultSize), s.Args...).Scan((*[]byte)(&result))
 			return result, err
 		}
 

@@ -40,3 +40,9 @@ const FixedPlans = `SELECT
 	set_config('enable_sort', 'off', true),
 	set_config('jit', 'off', true),
 	set_config('plan_cache_mode', 'force_generic_plan', true)`
+
+// OrderPlans is a cheaper FixedPlans for a statement whose scans all have an ORDER BY
+// that only one index can give. Any other scan would need a sort.
+const OrderPlans = `SELECT
+	set_config('enable_sort', 'off', true),
+	set_config('plan_cache_mode', 'force_generic_plan', true)`

@@ -89,7 +89,8 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 					return err
 				}},
 				{"checking an id", func() error {
-					_, err := e.Pool.Exec(ctx, rows.RequireNewID, rows.IDArgs("0123456789ABCDEF0123456789ABCDEF")...)
+					check, args := rows.RequireNewID("0123456789ABCDEF0123456789ABCDEF")
+					_, err := e.Pool.Exec(ctx, check, args...)
 					return err
 				}},
 				{"claiming", func() error { _, err := e.Store.ClaimDue(ctx, []string{"broker-a"}, 500); return err }},

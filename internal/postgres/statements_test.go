@@ -24,7 +24,7 @@ import (
 // depends on input. The tests of their packages run it.
 var built = []string{
 	// A kind's columns and statements.
-	"rows.text", "task.checkOf", "task.within", "task.lastOf", "task.Into", "task.json",
+	"rows.text", "rows.WithResult", "task.checkOf", "task.within", "task.text", "task.result", "task.json",
 	// Timeouts.
 	"localtx.lockKeysBefore", "localtx.timeoutSetting", "localtx.lockTimeout", "rows.putFence",
 	// The settings of a session.
@@ -432,10 +432,11 @@ func TestTransitionsAreDocumented(t *testing.T) {
 	_, transitions, _ := strings.Cut(string(page), "## Transitions")
 	transitions, _, _ = strings.Cut(transitions, "\n## ")
 
+	partsOfInsert := strings.NewReplacer("rows.text", "rows.InsertOf", "rows.WithResult", "rows.InsertOf")
 	writers := make(map[string]bool)
 	for _, s := range findSQL(t, ".") {
 		if writesRows.MatchString(s.text) {
-			writers[strings.Replace(s.owner, "rows.text", "rows.InsertOf", 1)] = true
+			writers[partsOfInsert.Replace(s.owner)] = true
 		}
 	}
 

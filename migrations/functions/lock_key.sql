@@ -14,22 +14,15 @@ LANGUAGE plpgsql AS $$
 DECLARE
     locked text := coalesce(pg_catalog.current_setting('txsvc.locked_keys', true), '');
     entry  text := pg_catalog.lpad(pg_catalog.to_hex(key), 17);
-    unused text; -- an assignment costs less than PERFORM
+    unused boolean; -- an assignment costs less than PERFORM
 BEGIN
     IF pg_catalog.strpos(locked, entry) = 0 THEN
         IF pg_catalog.octet_length(locked) < 64 * 17 THEN
-            unused := pg_catalog.set_config('txsvc.locked_keys', locked || entry, true);
+            locked := pg_catalog.set_config('txsvc.locked_keys', locked || entry, true);
         ELSIF txsvc.hold_key_by_row(key) THEN
             RETURN;
         END IF;
     END IF;
 
-    unused := pg_catalog.pg_advisory_xact_lock(key);
-
-    -- If any transaction locks keys by rows, wait for this key's row too; see
-    -- txsvc.hold_key_by_row.
-    IF (CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0)
-            THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END) THEN
-        PERFORM txsvc.insert_held_key(key);
-    END IF;
+    unused := txsvc.await_key(key);
 END $$;

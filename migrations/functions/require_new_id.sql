@@ -1,7 +1,7 @@
 -- Fails as an insert of the id would, if a transaction or message has the id. The
 -- service calls it first in a round trip, so PostgreSQL skips the other
 -- statements of a repeated request. seq is NULL unless txsvc.publish may have made
--- the id.
+-- the id. For other ids, rows.RequireNewID has a cheaper query.
 --
 -- A message moves from published to transactions, so the tables are read in that
 -- order. Without the setting, a session could keep a plan that was made for a
@@ -12,16 +12,10 @@ SET enable_seqscan = off
 AS $$
 BEGIN
     IF seq IS NOT NULL THEN
-        PERFORM FROM txsvc.published p
+        PERFORM txsvc.refuse_repeat(p.ctid) FROM txsvc.published p
         WHERE p.topic = ANY (ARRAY(SELECT t.name FROM txsvc.topics t ORDER BY t.name)) AND p.seq = require_new_id.seq
             AND coalesce(p.id, p.uniq_key) = wanted;
     END IF;
-    IF NOT FOUND THEN
-        PERFORM FROM txsvc.transactions t WHERE t.id = wanted AND NOT t.abandoned;
-    END IF;
 
-    IF FOUND THEN
-        RAISE EXCEPTION 'txsvc: a request is repeated, and gets its stored answer'
-            USING ERRCODE = 'unique_violation', SCHEMA = 'txsvc', TABLE = 'transactions';
-    END IF;
+    PERFORM txsvc.refuse_repeat(t.ctid) FROM txsvc.transactions t WHERE t.id = wanted AND NOT t.abandoned;
 END $$;

@@ -89,7 +89,7 @@ func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, erro
 		wrapped := s.Text
 		switch {
 		case program.Last != nil && n == len(program.Statements)-1:
-			wrapped = program.Last.Alone()
+			wrapped = program.Last.Alone(0) // the limit matters only when the statement runs
 		case s.CheckQuery == "":
 			continue
 		}

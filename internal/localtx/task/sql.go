@@ -101,16 +101,17 @@ func within(q sqltext.Query, name string) string {
 // statement's own WITH move to the top level, because PostgreSQL allows changes
 // of data only there.
 type Last struct {
-	with   string // the WITH clause that wraps the statement
-	result string // SQL expression; its extra parameter is the largest size of the result, in bytes
-	args   int    // number of the statement's own arguments
-	alone  string
+	with    string // the WITH clause that wraps the statement
+	changes bool   // the statement changes data
+	args    int    // number of the statement's own arguments
 
-	into sync.Map // results of Into, by intoKey
+	texts sync.Map // results of Alone and Into, by lastForm
 }
 
-type intoKey struct {
-	row         *rows.Text
+// lastForm has everything that changes the SQL around a Last.
+type lastForm struct {
+	row         *rows.Text // nil: no row is inserted
+	limit       int
 	needsResult bool
 }
 
@@ -119,57 +120,61 @@ func lastOf(s sqltext.Statement) *Last {
 	if !ok {
 		return nil
 	}
-
-	n := len(s.Args)
-	limit := fmt.Sprintf("$%d::int", n+1)
-
-	// It would take seconds to convert a huge row to JSON, so its size is
-	// checked first. No type needs more than 32 times the bytes of its JSON.
-	row := `SELECT CASE WHEN pg_column_size(txsvc_row) > 32 * ` + limit +
-		` + 8192 THEN txsvc.refuse_result(pg_column_size(txsvc_row), ` + limit + `)
-		ELSE row_to_json(txsvc_row) END AS txsvc_json FROM txsvc_last AS txsvc_row LIMIT 1`
-	if !q.Changes {
-		row = `SELECT CASE WHEN count(*) > 0 THEN (` + row + `) END AS txsvc_json FROM txsvc_last`
-	}
-
-	l := &Last{
-		with: within(q, "txsvc_last"),
-		result: `(SELECT CASE WHEN octet_length(txsvc_json::text) > ` + limit +
-			` THEN txsvc.refuse_result(octet_length(txsvc_json::text), ` + limit + `)
-	ELSE txsvc_json END FROM (` + row + `) AS txsvc_first)`,
-		args: n,
-	}
-	l.alone = l.with + `SELECT ` + l.result + `::text`
-
-	return l
+	return &Last{with: within(q, "txsvc_last"), changes: q.Changes, args: len(s.Args)}
 }
 
 // First returns the number of the first SQL parameter that the row's insert may
-// use. Before it come the statement's own parameters, and then the size limit
-// of the result.
-func (l *Last) First() int { return l.args + 2 }
+// use. The statement's own parameters come before it.
+func (l *Last) First() int { return l.args + 1 }
 
 // Alone returns SQL that runs the statement and selects its result, without
-// inserting the transaction's row.
-func (l *Last) Alone() string { return l.alone }
+// inserting the transaction's row. The SQL fails if the result has more than limit
+// bytes.
+func (l *Last) Alone(limit int) string { return l.text(lastForm{limit: limit}) }
 
-// Into returns SQL that runs the statement and inserts the transaction's row
-// with the result. The SQL returns the result and decided_at. With needsResult,
-// it fails if the statement returns no row.
-func (l *Last) Into(row *rows.Text, needsResult bool) string {
-	key := intoKey{row, needsResult}
-	if known, ok := l.into.Load(key); ok {
+// Into is like Alone, but the SQL inserts the transaction's row with the result, and
+// returns the result and decided_at. With needsResult, it fails if the statement
+// returns no row.
+func (l *Last) Into(row *rows.Text, limit int, needsResult bool) string {
+	return l.text(lastForm{row: row, limit: limit, needsResult: needsResult})
+}
+
+func (l *Last) text(form lastForm) string {
+	if known, ok := l.texts.Load(form); ok {
 		return known.(string) //nolint:forcetypeassert // the map holds nothing else
 	}
 
-	result := l.result
-	if needsResult {
+	result := l.result(form.limit)
+	if form.needsResult {
 		result = `coalesce(` + result + `, txsvc.refuse_missing_result())`
 	}
 
-	text := l.with + `INSERT INTO txsvc.transactions (` + row.Columns + `, result, ` + row.Times + `) SELECT ` +
-		row.Values + `, ` + result + `, ` + row.TimeValues + ` RETURNING result::text, decided_at`
-	l.into.Store(key, text)
+	text := l.with + `SELECT ` + result
+	if form.row != nil {
+		text = l.with + form.row.WithResult(result) + ` RETURNING result, decided_at`
+	}
+	l.texts.Store(form, text)
 
 	return text
+}
+
+// result returns the SQL expression for the result. PostgreSQL prepares each operator
+// again for each request, so the limits are constants.
+func (l *Last) result(limit int) string {
+	// It would take seconds to convert a huge row to JSON, so its size is
+	// checked first. No type needs more than 32 times the bytes of its JSON.
+	first := fmt.Sprintf(`SELECT CASE WHEN pg_column_size(txsvc_row) > %d
+		THEN txsvc.refuse_result(pg_column_size(txsvc_row), %d)
+		ELSE row_to_json(txsvc_row) END AS txsvc_json FROM txsvc_last AS txsvc_row LIMIT 1`, 32*limit+8192, limit)
+	if !l.changes {
+		first = `SELECT CASE WHEN count(*) > 0 THEN (` + first + `) END AS txsvc_json FROM txsvc_last`
+	}
+
+	// Unlike octet_length, pg_column_size needs no copy of the JSON as text. It
+	// includes the header that PostgreSQL gives each new value.
+	const header = 4
+
+	return fmt.Sprintf(`(SELECT CASE WHEN pg_column_size(txsvc_json) > %d
+	THEN txsvc.refuse_result(pg_column_size(txsvc_json) - %d, %d)
+	ELSE txsvc_json END FROM (%s) AS txsvc_first)`, limit+header, header, limit, first)
 }

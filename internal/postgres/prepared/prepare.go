@@ -71,7 +71,8 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 func prepareBatch(a *txn.Attempt, args stmt.Args, expiresAt *pgtype.Timestamptz) *pgx.Batch {
 	batch := &pgx.Batch{}
 	if a.MayRepeat {
-		batch.Queue(rows.RequireNewID, rows.IDArgs(a.Request.ID)...)
+		check, checkArgs := rows.RequireNewID(a.Request.ID)
+		batch.Queue(check, checkArgs...)
 	}
 	batch.Queue(prepare, args).QueryRow(func(row pgx.Row) error { return row.Scan(expiresAt) })
 

@@ -21,8 +21,9 @@ import (
 // SortedLocks.
 const LockKeys = `SELECT txsvc.lock_key(key) FROM unnest($1::bigint[]) AS key`
 
-// lockKey is LockKeys for the usual case of one key, which needs no array.
-const lockKey = `SELECT txsvc.lock_key($1)`
+// lockKey is LockKeys for the usual case of one key. It needs no array, and saves the
+// cost of counting this key among the transaction's advisory locks.
+const lockKey = `SELECT txsvc.await_key($1)`
 
 // LockKeysStatement returns the cheapest statement that takes the locks, and its
 // argument.
@@ -74,19 +75,26 @@ type Before struct {
 	Soon bool // all earlier pending rows are on their way, so a short wait is worthwhile
 }
 
-// Ahead is the query for the first rows of a key. AheadArgs returns its arguments, and
-// ReadAhead reads its result.
-var Ahead = statements.Get("Ahead")
+var (
+	ahead           = statements.Get("ahead")
+	aheadAboveFloor = statements.Get("aheadAboveFloor")
+)
 
-// AheadArgs returns the arguments of the query Ahead.
-func (s *Table) AheadArgs(topic, shardKey string) stmt.Args {
+// Ahead returns the query for the first rows of a key. ReadAhead reads its result.
+// A key has a floor only beside an old snapshot, so the usual query checks none.
+func (s *Table) Ahead(topic, shardKey string) (sql string, args stmt.Args) {
+	args = stmt.Args{"topic": topic, "shard_key": shardKey}
+
 	floors := &s.db.Floors().Rows
-	return stmt.Args{
-		"topic":     topic,
-		"shard_key": shardKey,
-		"floor":     floors.OfKey(topic, shardKey),
-		"revision":  floors.Revision,
+	floor := floors.OfKey(topic, shardKey)
+	if floor <= 0 {
+		return ahead, args
 	}
+
+	args["floor"] = floor
+	args["revision"] = floors.Revision
+
+	return aheadAboveFloor, args
 }
 
 const (
@@ -151,7 +159,8 @@ var headPollBackoff = pause.Backoff{First: 2 * time.Millisecond, Max: 20 * time.
 // is not on its way; see txn.Store.
 func (s *Table) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
 	for n := 0; ; n++ {
-		front, err := postgres.CollectFixed(ctx, s.db, scanAheadRow, Ahead, s.AheadArgs(t.Topic, t.ShardKey))
+		sql, args := s.Ahead(t.Topic, t.ShardKey)
+		front, err := postgres.CollectFixed(ctx, s.db, scanAheadRow, sql, args)
 		if err != nil {
 			return false
 		}

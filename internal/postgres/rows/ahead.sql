@@ -1,24 +1,28 @@
--- macro: key_floor
-CASE WHEN @floor::bigint > 0 AND txsvc.revision() = @revision THEN @floor ELSE 0 END
-
-
--- name: Ahead
+-- macro: key_front(floor)
 -- Reads the first rows of a key: the sequence number and id of each pending row, and whether a
 -- short wait for the row is worthwhile. Each ordered request runs this query, so it
 -- has only two index scans, and leaves the comparison of sequence numbers to ReadAhead.
+-- Only one index gives the order of each scan, as postgres.OrderPlans requires.
 SELECT * FROM (
     SELECT seq, id,
         last_error IS NULL AND CASE
             WHEN outbox THEN decided_at > clock_timestamp() - interval '1 second' -- txn.BacklogAge
             ELSE attempts = 0 AND lease_until > clock_timestamp() END             -- its request works on it
     FROM txsvc.transactions
-    WHERE topic = @topic AND shard_key = @shard_key AND ordered AND delivery = 'pending' AND seq > {key_floor}
+    WHERE topic = @topic AND shard_key = @shard_key AND ordered AND delivery = 'pending' AND seq > {floor}
     ORDER BY seq LIMIT 8) AS pending -- aheadLimit
 UNION ALL
 -- An empty id stands for the key's first message in txsvc.published.
 (SELECT seq, '', true FROM txsvc.published
-    WHERE topic = @topic AND {equals_keeping_order(shard_key, @shard_key)} AND ordered AND seq > {key_floor}
-    ORDER BY shard_key, seq LIMIT 1);
+    WHERE topic = @topic AND {equals_keeping_order(shard_key, @shard_key)} AND ordered AND seq > {floor}
+    ORDER BY shard_key, seq LIMIT 1)
+
+
+-- name: ahead
+{key_front(0)};
+
+-- name: aheadAboveFloor
+{key_front(CASE WHEN txsvc.revision() = @revision THEN @floor::bigint ELSE 0 END)};
 
 
 -- name: blockers

@@ -20,14 +20,19 @@ type Insert struct {
 	Args []any
 }
 
-// Text is the SQL text of an Insert: the columns, and the expressions for their
-// values. There is one Text per shape.
+// Text is the SQL text of an Insert. There is one Text per shape.
 type Text struct {
-	Columns, Values string
-	// Times are further columns whose values are evaluated last, because that
-	// is when the transaction is decided.
-	Times, TimeValues         string
-	withoutResult, withResult string // the complete INSERT statement, without and with a result
+	columns, values           string // without the result
+	withoutResult, withResult string // the statements of Insert.Statement
+}
+
+// WithResult returns the INSERT, without RETURNING, whose result is an SQL expression.
+//
+// PostgreSQL evaluates VALUES in the order of the table's columns. So the result is
+// known before the row gets its times and its sequence number. INSERT with SELECT
+// would prepare each value twice.
+func (t *Text) WithResult(result string) string {
+	return `INSERT INTO txsvc.transactions (` + t.columns + `, result) VALUES (` + t.values + `, ` + result + `)`
 }
 
 // shape has everything that changes the text of an Insert. There are only a few
@@ -51,8 +56,9 @@ var textsByShape sync.Map // caches the *Text of each shape
 // SQL parameter. A row that is not tracked gets the lease. Each parameter slows
 // every transaction down, so the Insert leaves out unused columns.
 //
-// Within a kind's own statement, the values that all its rows share are literals. A
-// statement of its own has parameters, so that a session prepares it once for all kinds.
+// Within a kind's own statement, the values that all its rows share are literals. With
+// first = 1 they are parameters, so that a session prepares the row's own statement once
+// for all kinds.
 func InsertOf(a *txn.Attempt, first int, tracked bool, lease time.Duration) (Insert, error) {
 	s := shape{
 		first:   first,
@@ -110,10 +116,11 @@ func (s shape) text() *Text {
 		columns = append(columns, column)
 		values = append(values, value)
 	}
-	param := func(column, cast string) {
-		add(column, "$"+strconv.Itoa(n)+"::"+cast)
+	next := func(cast string) string {
 		n++
+		return "$" + strconv.Itoa(n-1) + "::" + cast
 	}
+	param := func(column, cast string) { add(column, next(cast)) }
 
 	for _, c := range [][2]string{
 		{"id", "text"},
@@ -151,14 +158,12 @@ func (s shape) text() *Text {
 	// the key makes the statement fail then, and costs nothing once it is planned.
 	add("state", "CASE WHEN 'txsvc.transactions_pkey'::regclass IS NOT NULL THEN 'committed' END")
 
-	t := &Text{Times: "decided_at", TimeValues: "clock_timestamp()"}
+	add("decided_at", "clock_timestamp()")
 	if s.tracked {
 		add("delivery", "'tracked'")
 	} else {
 		add("delivery", "'pending'")
-		t.Times = "decided_at, lease_until"
-		t.TimeValues = "clock_timestamp(), clock_timestamp() + $" + strconv.Itoa(n) + "::interval"
-		n++
+		add("lease_until", "clock_timestamp() + "+next("interval"))
 	}
 
 	if s.extras {
@@ -177,12 +182,9 @@ func (s shape) text() *Text {
 		add("seq", "nextval('txsvc.seq')") // its sequence number
 	}
 
-	t.Columns = strings.Join(columns, ", ")
-	t.Values = strings.Join(values, ", ")
-	t.withoutResult = `INSERT INTO txsvc.transactions (` + t.Columns + `, ` + t.Times +
-		`) VALUES (` + t.Values + `, ` + t.TimeValues + `) RETURNING decided_at`
-	t.withResult = `INSERT INTO txsvc.transactions (` + t.Columns + `, result, ` + t.Times +
-		`) VALUES (` + t.Values + `, $` + strconv.Itoa(n) + `::json, ` + t.TimeValues + `) RETURNING decided_at`
+	t := &Text{columns: strings.Join(columns, ", "), values: strings.Join(values, ", ")}
+	t.withoutResult = `INSERT INTO txsvc.transactions (` + t.columns + `) VALUES (` + t.values + `) RETURNING decided_at`
+	t.withResult = t.WithResult(next("json")) + ` RETURNING decided_at`
 
 	return t
 }

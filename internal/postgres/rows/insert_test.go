@@ -15,7 +15,7 @@ import (
 func TestInsertLiterals(t *testing.T) {
 	t.Parallel()
 	checkSharedValues(t, pgtest.Statements())
-	checkSharedValues(t, pgtest.SQL(t, `select 1 as n`))
+	checkSharedValues(t, pgtest.SQL(t, `select @id as n`))
 }
 
 func checkSharedValues(t *testing.T, program task.Program) {

@@ -20,26 +20,32 @@ var selectKnown = statements.Get("selectKnown")
 // published message. PostgreSQL starts it much faster.
 var selectKnownRows = stmt.New(`SELECT id FROM txsvc.transactions WHERE id = ANY (@ids)`)
 
-// RequireNewID fails if an id has an answer; see IsTaken. PostgreSQL then skips the
-// rest of the round trip. IDArgs returns its arguments.
-const RequireNewID = `SELECT txsvc.require_new_id($1, $2)`
+const requireNewID = `SELECT txsvc.require_new_id($1, $2)`
 
-// IDArgs returns the arguments of RequireNewID.
-func IDArgs(id string) []any {
+// requireNewRow is requireNewID for the usual case that the id cannot name a
+// published message. It saves the call of a function.
+var requireNewRow = stmt.New(`SELECT txsvc.refuse_repeat(ctid) FROM txsvc.transactions
+	WHERE id = @id AND NOT abandoned AND {index_scan_only}`)
+
+// RequireNewID returns a query that fails if the id has an answer; see IsTaken.
+// PostgreSQL then skips the rest of the round trip. The query has one column, and
+// returns at most one row.
+func RequireNewID(id string) (sql string, args []any) {
 	if seq, ok := seqOf(id); ok {
-		return []any{id, seq}
+		return requireNewID, []any{id, seq}
 	}
-	return []any{id, nil}
+	return requireNewRow, []any{id}
 }
 
-// RequireNewIDText returns RequireNewID with literals in place of its parameters.
+// RequireNewIDText is RequireNewID for a round trip without prepared statements.
+// It always calls the function, because the function keeps its plans.
 func RequireNewIDText(id string) string {
 	seqText := "NULL"
 	if seq, ok := seqOf(id); ok {
 		seqText = strconv.FormatInt(seq, 10)
 	}
 
-	return strings.NewReplacer("$1", Literal(id), "$2", seqText).Replace(RequireNewID)
+	return strings.NewReplacer("$1", Literal(id), "$2", seqText).Replace(requireNewID)
 }
 
 // IsTaken reports whether RequireNewID or the insert of a row has found its id in use.

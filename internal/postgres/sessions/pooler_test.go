@@ -91,6 +91,15 @@ func TestPgBouncer(t *testing.T) {
 				t.Errorf("%d locks of sessions are left", n)
 			}
 
+			for i, want := range []bool{true, false} {
+				a := pgtest.Attempt("orders", fmt.Sprint("ordered", i), pgtest.Order)
+				a.Kind.Ordered = true
+				a.Request.ShardKey = "shared"
+				if got := e.Commit(a)[0].Head; got != want {
+					t.Errorf("ordered request %d is the head of its key: got %t, want %t", i, got, want)
+				}
+			}
+
 			a := pgtest.Attempt("snapshot", "snapshot", pgtest.Order)
 			a.Kind.Ordered = true
 			pgtest.WantFailed(t, e.Store.Run(t.Context(), a), txn.CodeDatabaseUnavailable,

@@ -154,6 +154,12 @@ concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.seq'))
 -- search by lease_until can use the index only if it lists their values.
 ({row}.ordered = ANY ('{f,t}') AND {row}.outbox = ANY ('{f,t}'))
 
+-- macro: index_scan_only
+-- Always true. In a query on one table, it rules out a sequential scan without a
+-- setting, even while the table is empty. PostgreSQL charges a condition without
+-- columns to a sequential scan, but not to an index scan.
+(current_timestamp IS NOT NULL OR txsvc.costly())
+
 -- macro: unknown_to_planner(value)
 -- A constant that PostgreSQL learns only after planning. A partial index that
 -- needs this constant is then out of the question.

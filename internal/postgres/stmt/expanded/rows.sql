@@ -7,20 +7,37 @@
 
 -- $1: topic
 -- $2: shard_key
--- $3: floor
--- $4: revision
-PREPARE rows_Ahead AS
+PREPARE rows_ahead AS
 SELECT * FROM (
     SELECT seq, id,
         last_error IS NULL AND CASE
             WHEN outbox THEN decided_at > clock_timestamp() - interval '1 second'
             ELSE attempts = 0 AND lease_until > clock_timestamp() END
     FROM txsvc.transactions
-    WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending' AND seq > CASE WHEN $3::bigint > 0 AND txsvc.revision() = $4 THEN $3 ELSE 0 END
+    WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending' AND seq > 0
     ORDER BY seq LIMIT 8) AS pending
 UNION ALL
 (SELECT seq, '', true FROM txsvc.published
-    WHERE topic = $1 AND (shard_key BETWEEN $2 AND $2) AND ordered AND seq > CASE WHEN $3::bigint > 0 AND txsvc.revision() = $4 THEN $3 ELSE 0 END
+    WHERE topic = $1 AND (shard_key BETWEEN $2 AND $2) AND ordered AND seq > 0
+    ORDER BY shard_key, seq LIMIT 1);
+
+
+-- $1: topic
+-- $2: shard_key
+-- $3: revision
+-- $4: floor
+PREPARE rows_aheadAboveFloor AS
+SELECT * FROM (
+    SELECT seq, id,
+        last_error IS NULL AND CASE
+            WHEN outbox THEN decided_at > clock_timestamp() - interval '1 second'
+            ELSE attempts = 0 AND lease_until > clock_timestamp() END
+    FROM txsvc.transactions
+    WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending' AND seq > CASE WHEN txsvc.revision() = $3 THEN $4::bigint ELSE 0 END
+    ORDER BY seq LIMIT 8) AS pending
+UNION ALL
+(SELECT seq, '', true FROM txsvc.published
+    WHERE topic = $1 AND (shard_key BETWEEN $2 AND $2) AND ordered AND seq > CASE WHEN txsvc.revision() = $3 THEN $4::bigint ELSE 0 END
     ORDER BY shard_key, seq LIMIT 1);
 
 
@@ -919,6 +936,12 @@ $24, clock_timestamp(), clock_timestamp() + $25::interval, false),
     seq = CASE WHEN $27 THEN nextval('txsvc.seq') END
 WHERE id = $1 AND t.abandoned AND NOT ($21 = ANY (coalesce(t.fenced, '{}')))
 RETURNING decided_at;
+
+
+-- $1: id
+PREPARE rows_requireNewRow AS
+SELECT txsvc.refuse_repeat(ctid) FROM txsvc.transactions
+    WHERE id = $1 AND NOT abandoned AND (current_timestamp IS NOT NULL OR txsvc.costly());
 
 
 -- $1: rows
