@@ -179,11 +179,11 @@ func (c *canonical) appendString(out []byte) []byte {
 
 	text, err := jsontext.AppendUnquote(nil, quoted)
 	if err == nil {
-		quoted, err = jsontext.AppendQuote(make([]byte, 0, len(quoted)), text) // with out, that would move to the heap
+		out, err = jsontext.AppendQuote(out, text)
 	}
 	c.invalid = c.invalid || err != nil
 
-	return append(out, quoted...)
+	return out
 }
 
 // appendLiteral appends a number, true, false or null.

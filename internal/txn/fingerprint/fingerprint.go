@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"slices"
 	"strconv"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -54,14 +53,13 @@ func For(r *txn.Request, kind *txn.Kind, t *txn.Transaction) txn.Fingerprint {
 	return own
 }
 
-// usualSize is room for the fields of a small request, in bytes.
-const usualSize = 1 << 10
+// roomForFields is the number of bytes that the other fields of most requests need.
+const roomForFields = 256
 
 func hashWithTag(r *txn.Request, tag string) txn.Fingerprint {
 	defer quota.WaitToParse(r.Payload, r.SelectorArg, r.LocalArg).Free()
 
-	b := make([]byte, 0, usualSize) // a constant size stays on the stack
-	b = slices.Grow(b, len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+usualSize/2)
+	b := make([]byte, 0, len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+roomForFields)
 	b = appendFields(r, b, tag, txn.PresentJSON(r.SelectorArg), txn.PresentJSON(r.LocalArg))
 
 	value := sha256.Sum256(b)

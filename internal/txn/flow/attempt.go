@@ -115,6 +115,7 @@ type submission struct {
 	txn.Attempt
 	original  *txn.Request // as the client sent it, without defaults
 	deadlines stageDeadlines
+	routing   lazyDeadline // the context of the stage route
 	// A half message was sent, or the local transaction began: a client that
 	// hangs up no longer stops the request.
 	sent         atomic.Bool

@@ -9,12 +9,12 @@ import (
 // route picks the queue. A request that can go on without a half message may
 // also get a queue that is not writable now, from the last known list.
 func (s *Service) route(ctx context.Context, r *submission) (route txn.Route, writable bool, err error) {
-	routeCtx := &lazyDeadline{parent: ctx, at: endBefore(s.config.Timing.ReplyTimeout, r.deadlines.route)}
-	defer routeCtx.cancel()
+	r.routing = lazyDeadline{parent: ctx, at: endBefore(s.config.Timing.ReplyTimeout, r.deadlines.route)}
+	defer r.routing.cancel()
 
 	kind := r.Kind
 	in := selectorInput(&r.Request)
-	route, err = s.routing.Route(routeCtx, kind.Destination, in)
+	route, err = s.routing.Route(&r.routing, kind.Destination, in)
 	if err == nil {
 		return route, true, nil
 	}
