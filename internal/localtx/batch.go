@@ -1,16 +1,15 @@
 package localtx
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
-	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -31,15 +30,29 @@ var errUnread = errors.New("an earlier local transaction in the batch ended itse
 // of its own. For a run that has committed, the error means that the commit may
 // not be durable.
 func (b batch) do(ctx context.Context) error {
-	if b[0].inSteps {
-		return b[0].annotateError(b[0].runInSteps(ctx))
+	switch r := b[0]; {
+	case r.inSteps:
+		return r.annotateError(r.runInSteps(ctx))
+	case len(b) == 1:
+		_, err := b.pipeline(ctx, b)
+		return r.annotateError(err)
 	}
 
-	statementLimit := b.statementLimit()
-	for rest := b; ; {
-		n, err := rest.pipeline(ctx, b, statementLimit)
-		if err == nil || len(b) == 1 {
-			return b[0].annotateError(err)
+	err := b.sendAll(ctx)
+	if b[len(b)-1].committed {
+		return err
+	}
+
+	return cmp.Or(err, b.replaceLastCommit(ctx))
+}
+
+// sendAll sends the runs of a shared batch. After a run has failed, it sends the
+// later ones again.
+func (b batch) sendAll(ctx context.Context) error {
+	for rest := b; len(rest) > 0; {
+		n, err := rest.pipeline(ctx, b)
+		if err == nil {
+			return nil
 		}
 
 		_, reported := errors.AsType[*pgconn.PgError](err)
@@ -60,13 +73,12 @@ func (b batch) do(ctx context.Context) error {
 
 		conn := b[0].conn.Conn()
 		b[0].runner.db.EndTransaction(ctx, conn)
-		switch {
-		case conn.IsClosed():
+		if conn.IsClosed() {
 			return errLost
-		case len(rest) == 0:
-			return b.confirmCommits(ctx)
 		}
 	}
+
+	return nil
 }
 
 // annotateError returns err, wrapped in errRules if it reveals that a table has rules
@@ -82,53 +94,22 @@ func (r *run) annotateError(err error) error {
 	return err
 }
 
-// confirmCommits makes the batch's commits durable with one more write. This is
-// needed when the last local transaction has failed, because only its COMMIT
-// would have waited for the disk and the standbys.
-func (b batch) confirmCommits(ctx context.Context) error {
-	for _, r := range b {
-		if r.committed {
-			err := r.conn.QueryRow(ctx, postgres.Flush).Scan(new(string))
-			if err == nil && r.session.TakeUnconfirmed() {
-				err = postgres.ErrUnconfirmed
-			}
-
-			return err
-		}
-	}
-
-	return nil
-}
-
-// statementLimit returns a time limit for each statement, such that the whole batch
-// fits into the timeout of one request. The limit is part of the SQL text;
-// finding it by halving leaves only a few different texts to prepare.
-func (b batch) statementLimit() time.Duration {
-	statements := 0
-	for _, r := range b {
-		statements += len(r.task.Statements) + 2 // plus one for the key locks and one to write the row
-	}
-
-	statementLimit := b[0].runner.timing.BatchTimeout
-	for time.Duration(statements)*statementLimit > b[0].attempt.Kind.Timeout {
-		statementLimit /= 2
-	}
-
-	return statementLimit
-}
-
-// endings returns how each run of the batch has ended. err is the result of do.
-func (b batch) endings(err error) []ending {
+// end sets the ending of each run. err is the result of do.
+func (b batch) end(err error) {
 	lost := b[0].conn.Conn().IsClosed()
-	endings := make([]ending, len(b))
-	for i, r := range b {
-		endings[i] = r.endingFor(err, lost)
-		if len(b) > 1 && r.mustRepeatAlone(endings[i], err) {
-			endings[i] = ending{kind: endRunAlone}
+	for _, r := range b {
+		r.ending = r.endingFor(err, lost)
+		if len(b) > 1 && r.mustRepeatAlone(r.ending, err) {
+			r.ending = ending{kind: endRunAlone}
 		}
 	}
+}
 
-	return endings
+// endAll gives all runs the same ending.
+func (b batch) endAll(e ending) {
+	for _, r := range b {
+		r.ending = e
+	}
 }
 
 func (r *run) endingFor(err error, lost bool) ending {

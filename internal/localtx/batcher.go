@@ -45,7 +45,7 @@ type batcher struct {
 const (
 	// maxBatchSize is the largest number of local transactions in a batch. Larger
 	// batches save little more, and leave the CPU idle while they wait for the disk.
-	maxBatchSize = 10
+	maxBatchSize = 16
 
 	// After maxLeadTime, the next leader starts without waiting for the current
 	// one.
@@ -189,7 +189,10 @@ func (s *Runner) runTogether(ctx context.Context, members []*member) {
 		slot = ""
 	}
 
-	conn, err := s.acquire(ctx, slot, members[0].attempt.Kind.Timeout)
+	waiting, cancel := context.WithTimeout(ctx, members[0].attempt.Kind.Timeout)
+	defer cancel()
+
+	conn, err := s.acquire(waiting, slot)
 	if err != nil {
 		for _, m := range members {
 			m.ending = noConnection(err)
@@ -203,18 +206,18 @@ func (s *Runner) runTogether(ctx context.Context, members []*member) {
 		all[i] = m.run
 	}
 
-	endings := slices.Repeat([]ending{{kind: endRunAlone}}, len(all))
 	// The batcher could not know this earlier, because it depends on the
 	// session's isolation level.
 	if slices.ContainsFunc(all, func(r *run) bool { return r.inSteps }) {
+		all.endAll(ending{kind: endRunAlone})
 		conn.Release()
 		s.slots.free(slot)
 	} else {
-		endings = s.runBatch(ctx, all)
+		s.runBatch(ctx, all, waiting.Done())
 	}
 
-	for i, m := range members {
-		m.ending = endings[i]
+	for _, m := range members {
+		m.ending = m.run.ending
 	}
 }
 

@@ -220,7 +220,7 @@ func TestAnsweredBatchesLast(t *testing.T) {
 }
 
 // The last transaction of a batch is refused at its COMMIT, and the connection
-// breaks before or after the extra write of batch.confirmCommits. Both requests must
+// breaks before or after the extra write of batch.replaceLastCommit. Both requests must
 // still get their true outcomes.
 func TestConnectionDiesAfterABatch(t *testing.T) {
 	t.Parallel()

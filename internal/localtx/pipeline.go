@@ -2,9 +2,7 @@ package localtx
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -14,16 +12,32 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
+// boundary is how a transaction in a pipeline begins or ends. Each statement costs
+// the service and PostgreSQL time, so BEGIN and COMMIT are left out where that
+// changes nothing.
+type boundary int
+
+const (
+	explicit boundary = iota // BEGIN or COMMIT
+	chained                  // COMMIT AND CHAIN ends one transaction of a batch, and begins the next
+	implicit                 // the round trip is one transaction, which commits at its end
+)
+
 // pipeline sends the runs of b in one round trip. The parameter all is the
-// whole batch, and b the part that has yet to run; statementLimit is the time
-// limit of each statement. n is the number of committed runs, and an error
-// belongs to b[n].
-func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Duration) (n int, err error) {
-	queries := &pgx.Batch{}
-	beginReplies := make([]int, len(b)) // number of replies to BEGIN and settings
+// whole batch, and b the part that has yet to run. n is the number of committed
+// runs, and an error belongs to b[n].
+func (b batch) pipeline(ctx context.Context, all batch) (n int, err error) {
+	queries := &pgx.Batch{QueuedQueries: make([]*pgx.QueuedQuery, 0, usualStatements*len(b))}
+	b.setBoundaries(all)
+	statementLimit := all.statementLimit()
 
 	for i, r := range b {
-		beginReplies[i] = r.queueBegin(queries, len(all) > 1, statementLimit, i == len(b)-1)
+		settings := ""
+		if len(all) > 1 {
+			settings = b.settings(i, statementLimit)
+		}
+
+		r.queueBegin(queries, len(all) > 1, settings)
 		r.queueLock(queries)
 		r.prepareRow(r.task.Result)
 
@@ -46,7 +60,7 @@ func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Dura
 	defer results.Close() //nolint:errcheck // an error here was already seen in a reply, or came after COMMIT
 
 	for i, r := range b {
-		if err := r.read(results, beginReplies[i]); err != nil {
+		if err := r.read(results); err != nil {
 			return i, err
 		}
 	}
@@ -55,19 +69,45 @@ func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Dura
 	return len(b), nil
 }
 
-// queueBegin adds BEGIN and the statements around it, and returns their number.
-// If the run shares its batch, statementLimit applies to each statement, and last
-// says whether it is the last run of the round trip.
-func (r *run) queueBegin(queries *pgx.Batch, shared bool, statementLimit time.Duration, last bool) int {
-	before := queries.Len()
+// usualStatements is room for the statements of most runs.
+const usualStatements = 4
 
-	limits := ""
-	if shared {
-		limits = batchLimits(statementLimit, last)
+// setBoundaries chooses how each run of the round trip begins and ends.
+func (b batch) setBoundaries(all batch) {
+	for i, r := range b {
+		r.begins, r.ends = explicit, explicit
+		if i > 0 && b[i-1].isPlain() && r.isPlain() {
+			b[i-1].ends, r.begins = chained, chained
+		}
 	}
-	r.queueCheckedBegin(queries, limits)
 
-	if !shared && (r.session.Pooled() || r.attempt.Kind.Timeout != r.runner.timing.StatementTimeout) {
+	// Only queries mean the same without BEGIN. A procedure could commit halfway,
+	// and SET LOCAL and LOCK need a transaction block.
+	r := b[0]
+	setsNothing := r.hasUsualTimeout() && r.task.LockTimeout == 0
+	if len(all) == 1 && r.isPlain() && r.task.OnlyQueries && setsNothing && len(all.runsNeedingHead()) == 0 {
+		r.begins, r.ends = implicit, implicit
+	}
+}
+
+// isPlain reports whether the run has the default level of a direct session, and
+// needs no other transaction before or after its own.
+func (r *run) isPlain() bool {
+	return !r.session.Pooled() && r.level() == pgx.ReadCommitted && !r.task.SetsMode && !r.reset.IsNeeded()
+}
+
+// hasUsualTimeout reports whether the session has the kind's timeout already.
+func (r *run) hasUsualTimeout() bool {
+	return !r.session.Pooled() && r.attempt.Kind.Timeout == r.runner.timing.StatementTimeout
+}
+
+// queueBegin adds BEGIN and the statements around it. A run that shares its batch
+// gets its time limits from the batch; see batch.settings.
+func (r *run) queueBegin(queries *pgx.Batch, shared bool, settings string) {
+	before := queries.Len()
+	r.queueCheckedBegin(queries, settings)
+
+	if !shared && !r.hasUsualTimeout() {
 		queries.Queue(r.timeoutSetting())
 	}
 	if r.task.LockTimeout > 0 { // such a kind does not batch
@@ -81,7 +121,7 @@ func (r *run) queueBegin(queries *pgx.Batch, shared bool, statementLimit time.Du
 		queries.Queue(s.SQL, s.Args...)
 	}
 
-	return queries.Len() - before
+	r.beginReplies = queries.Len() - before
 }
 
 // body returns the kind's statements. If the context cannot precede them, it follows
@@ -92,21 +132,6 @@ func (r *run) body() []task.Statement {
 		return own
 	}
 	return slices.Concat(own[:r.opening], []task.Statement{r.setContext()}, own[r.opening:])
-}
-
-// batchLimits returns the calls that set the time limits of a transaction
-// in a batch. statement_timeout does not bound deferred triggers, but
-// lock_timeout bounds their waits for locks. Only the last COMMIT waits for the
-// disk and the standbys.
-func batchLimits(statementLimit time.Duration, last bool) string {
-	ms := max(statementLimit.Milliseconds(), 1)
-	text := fmt.Sprintf(`set_config('statement_timeout', '%d', true), set_config('lock_timeout', '%d', true)`,
-		ms, 2*ms)
-	if !last {
-		text += `, set_config('synchronous_commit', 'off', true)`
-	}
-
-	return text
 }
 
 // queueBody adds the kind's statements and the insert of the row. If the kind's
@@ -161,9 +186,9 @@ func (r *run) readRow(results pgx.BatchResults) (err error) {
 }
 
 // read reads the replies to one run, in the order in which pipeline queued the
-// statements. beginReplies is the number of replies to BEGIN and the settings.
-func (r *run) read(results pgx.BatchResults, beginReplies int) error {
-	for range beginReplies {
+// statements.
+func (r *run) read(results pgx.BatchResults) error {
+	for range r.beginReplies {
 		if _, err := results.Exec(); err != nil {
 			return err
 		}

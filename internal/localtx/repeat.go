@@ -31,7 +31,9 @@ func (r *run) queueCheckedBegin(queries *pgx.Batch, settings string) {
 		queueApart(queries, save)
 	}
 
-	queries.Queue(r.begin())
+	if r.begins == explicit {
+		queries.Queue(r.begin())
+	}
 
 	switch {
 	case checksWithin && settings != "": // one statement costs less than two

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/internal/localtx/residue"
@@ -38,6 +37,9 @@ type run struct {
 	opening  int  // see openingLength
 	replaces bool // the row replaces an abandoned one
 
+	begins, ends boundary // in a pipeline
+	beginReplies int      // the number of replies to BEGIN and the settings
+
 	further    []txn.FurtherMessage
 	publishing bool    // the messages that it publishes name it as their parent
 	keyLocks   []int64 // the locks of its ordered keys, sorted
@@ -45,6 +47,7 @@ type run struct {
 	cancel  context.CancelFunc // ends the context of a run in steps; nil for a pipeline
 	aborted bool               // its connection has a deadline in the past
 
+	ending    ending // set when the run has ended
 	at, sent  phase
 	committed bool  // COMMIT was answered
 	err       error // this run's own failure in a batch; nil: the batch's error applies, if there is one
@@ -114,7 +117,7 @@ func (r *run) begin() string {
 }
 
 // ownResidue returns what the run itself can leave in its session.
-func (r *run) ownResidue(of func(sql string) residue.Residue) residue.Residue {
+func (r *run) ownResidue(code residue.Code) residue.Residue {
 	if r.task.Handle != nil {
 		return residue.Any
 	}
@@ -124,7 +127,7 @@ func (r *run) ownResidue(of func(sql string) residue.Residue) residue.Residue {
 		most = residue.State
 	}
 	for _, s := range r.task.Statements {
-		most = max(most, of(s.SQL))
+		most = max(most, code.Of(s.SQL))
 	}
 
 	return most
@@ -233,8 +236,15 @@ func (r *run) lockTimeout() string {
 // the session in the same round trip. From then on COMMIT may be running, and
 // the service must not cancel it.
 func (r *run) queueCommit(queries *pgx.Batch) {
-	queries.Queue(`COMMIT`)
-	r.reset.Queue(queries)
+	switch r.ends {
+	case explicit:
+		queries.Queue(`COMMIT`)
+		r.reset.Queue(queries)
+	case chained:
+		queries.Queue(`COMMIT AND CHAIN`)
+	case implicit:
+	}
+
 	r.session.TakeUnconfirmed() // forget whether an earlier COMMIT of this session was unconfirmed
 	r.session.CommitStarts()
 	r.sent = phaseCommit
@@ -243,7 +253,7 @@ func (r *run) queueCommit(queries *pgx.Batch) {
 // readCommit reads the replies to the statements of queueCommit.
 func (r *run) readCommit(results pgx.BatchResults) error {
 	r.at = phaseCommit
-	if err := r.checkCommitReply(results.Exec()); err != nil {
+	if err := r.readCommitReply(results); err != nil {
 		return err
 	}
 	r.committed = true
@@ -252,15 +262,20 @@ func (r *run) readCommit(results pgx.BatchResults) error {
 	return nil
 }
 
-// checkCommitReply returns an error unless the reply to COMMIT proves that the
+// readCommitReply returns an error unless the reply to COMMIT proves that the
 // transaction is committed.
-func (r *run) checkCommitReply(tag pgconn.CommandTag, err error) error {
-	switch {
-	case err != nil:
+func (r *run) readCommitReply(results pgx.BatchResults) error {
+	if r.ends == implicit {
+		if err := results.Close(); err != nil {
+			return err
+		}
+	} else if tag, err := results.Exec(); err != nil {
 		return err
-	case tag.String() != "COMMIT":
+	} else if tag.String() != "COMMIT" {
 		return errNotCommitted
-	case r.session.TakeUnconfirmed():
+	}
+
+	if r.session.TakeUnconfirmed() {
 		return postgres.ErrUnconfirmed
 	}
 	return nil

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -247,47 +246,70 @@ func (s *Runner) resolveUnknown(ctx context.Context, r *run, cause error) txn.Ou
 // runOnce runs the local transaction alone. The run is nil if there was no
 // connection.
 func (s *Runner) runOnce(ctx context.Context, a *txn.Attempt, w task.Task, replaces bool) (*run, ending) {
-	conn, err := s.acquire(ctx, a.Kind.Name, a.Kind.Timeout)
+	waiting, cancel := context.WithTimeout(ctx, a.Kind.Timeout)
+	defer cancel()
+
+	conn, err := s.acquire(waiting, a.Kind.Name)
 	if err != nil {
 		return nil, noConnection(err)
 	}
 
 	r := newRun(s, conn, a.Kind.Name, a, w, replaces)
-	return r, s.runBatch(ctx, batch{r})[0]
+	s.runBatch(ctx, batch{r}, waiting.Done())
+	return r, r.ending
 }
 
-// runBatch runs a batch, releases its connection, and returns how each run has ended.
-func (s *Runner) runBatch(ctx context.Context, b batch) []ending {
+// runBatch runs a batch, releases its connection, and sets the ending of each run.
+// late is closed when the time for getting that connection is over. The batch's own
+// limit ends after that, so only a late batch needs a timer.
+func (s *Runner) runBatch(ctx context.Context, b batch, late <-chan struct{}) {
 	r := b[0]
+	limit := time.Now().Add(r.attempt.Kind.Timeout + s.timing.HangGrace)
 	done := make(chan error, 1)
 	go b.doSafely(r.abortable(ctx), done)
-
-	limit := time.NewTimer(r.attempt.Kind.Timeout + s.timing.HangGrace)
-	defer limit.Stop()
 
 	var err error
 	select {
 	case err = <-done:
-	case <-limit.C:
-		waits := s.commitMayBeRunning(ctx, r.session)
-		select {
-		case err = <-done:
-		default:
-			if waits {
-				s.commitWaiters.Go(func() { s.awaitCommit(ctx, r, done) })
-				return slices.Repeat([]ending{{kind: endWaiting, err: postgres.ErrUnconfirmed}}, len(b))
-			}
-
-			r.abort()
-			if err = <-done; err != nil {
-				err = fmt.Errorf("%w: %w", errOverdue, err)
-			}
+	case <-late:
+		var commitWaits bool
+		if commitWaits, err = s.awaitLate(ctx, r, done, limit); commitWaits {
+			b.endAll(ending{kind: endWaiting, err: postgres.ErrUnconfirmed})
+			s.commitWaiters.Go(func() { s.awaitCommit(ctx, r, done) })
+			return
 		}
 	}
 
-	endings := b.endings(err)
+	b.end(err)
 	s.release(ctx, r, err)
-	return endings
+}
+
+// awaitLate returns the error of a batch that takes long, and aborts the batch at its
+// limit. If its COMMIT may be running then, the batch goes on, and commitWaits is true.
+func (s *Runner) awaitLate(
+	ctx context.Context, r *run, done <-chan error, limit time.Time,
+) (commitWaits bool, err error) {
+	select {
+	case err := <-done:
+		return false, err
+	case <-time.After(time.Until(limit)):
+	}
+
+	commitWaits = s.commitMayBeRunning(ctx, r.session)
+	select {
+	case err := <-done:
+		return false, err
+	default:
+	}
+	if commitWaits {
+		return true, nil
+	}
+
+	r.abort()
+	if err := <-done; err != nil {
+		return false, fmt.Errorf("%w: %w", errOverdue, err)
+	}
+	return false, nil
 }
 
 // commitMayBeRunning is for a local transaction that has reached its time limit. It
@@ -353,12 +375,9 @@ func noConnection(err error) ending {
 	return ending{kind: endFailed, err: noAnswer(err)}
 }
 
-// acquire waits up to timeout for room in s.slots and for a connection. The
+// acquire waits until ctx ends for room in s.slots and for a connection. The
 // caller must give both back; see release.
-func (s *Runner) acquire(ctx context.Context, holder string, timeout time.Duration) (*pgxpool.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-
+func (s *Runner) acquire(ctx context.Context, holder string) (*pgxpool.Conn, error) {
 	if !s.slots.take(ctx, holder) {
 		return nil, errAllInUse
 	}

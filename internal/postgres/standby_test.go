@@ -157,6 +157,36 @@ func TestNothingIsActedOnBeforeStandbysConfirmIt(t *testing.T) {
 	}
 }
 
+// A kind that has only queries commits without the statement COMMIT. The same rules
+// hold for its wait for the standby.
+func TestImplicitCommitWaitsForStandbys(t *testing.T) {
+	t.Parallel()
+	p := newStandbyEnv(t)
+	p.Store = p.NewReplicaStore(pgtest.WithTiming(txn.DefaultTiming()),
+		pgtest.WithProgram("query", pgtest.SQL(t, `SELECT @id AS id`)))
+	const waiting = `pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE 'WITH txsvc_last%'`
+
+	p.standby.Kill()
+	cancelled := pgtest.Attempt("query", "cancelled", `{}`, txn.DefaultLocalTimeout)
+	outcome := p.RunInBackground(cancelled)
+	await.True(t, pgtest.Patience, "commit that waits", func() bool { return p.Count(waiting) == 1 })
+	p.Exec(`SELECT pg_cancel_backend(pid) FROM ` + waiting)
+	pgtest.WantKind(t, pgtest.Wait(t, "outcome", outcome), txn.OutcomeUnknown)
+
+	// Neither statement_timeout nor the end of the process cancels the wait.
+	left := pgtest.Attempt("query", "left", `{}`, txn.DefaultLocalTimeout)
+	pgtest.WantKind(t, p.Store.Run(t.Context(), left), txn.OutcomeUnknown)
+	p.Store.Close()
+	if waits, seen := p.Count(waiting), p.Count(`txsvc.transactions WHERE id = 'left'`); waits != 1 || seen != 0 {
+		t.Errorf("got %d commits that wait and %d visible rows, want 1 and 0", waits, seen)
+	}
+
+	if err := p.standby.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	await.True(t, pgtest.Patience, "its row", func() bool { return p.Count(`txsvc.transactions WHERE id = 'left'`) == 1 })
+}
+
 // wantUnconfirmed checks that a committed row which no standby has confirmed is
 // not reported as committed, however it is read.
 func (p standbyEnv) wantUnconfirmed(a *txn.Attempt) {

@@ -31,13 +31,19 @@ const (
 	resetSeparately      // in a separate round trip
 )
 
+// Code is the database's stored code, as one search has found it.
+type Code struct{ scan *codeScan }
+
+// Of is like Watcher.Of.
+func (c Code) Of(sql string) Residue { return c.scan.of(sql) }
+
 // After returns the reset that the session needs after a transaction. The
-// parameter own returns the residue that the transaction can leave, with the help of a
-// function like Of. After also allows for stored code that any statement may run.
-func (s *Watcher) After(session *sessions.Session, own func(of func(sql string) Residue) Residue) Reset {
+// parameter own returns the residue that the transaction can leave. After also
+// allows for stored code that any statement may run.
+func (s *Watcher) After(session *sessions.Session, own func(Code) Residue) Reset {
 	stored := s.latestScan.Load()
 	r := Reset{
-		residue:   max(stored.everywhere, own(stored.of)),
+		residue:   max(stored.everywhere, own(Code{stored})),
 		db:        s.db,
 		session:   session,
 		scan:      stored,
@@ -89,6 +95,9 @@ func inspect(session *sessions.Session, leaves Residue, dblink string) string {
 
 	return `SELECT pg_advisory_unlock_all()` + session.OwnSettings() + `, ` + strings.Join(parts, ` AND `)
 }
+
+// IsNeeded reports whether the transaction can leave something in the session.
+func (r *Reset) IsNeeded() bool { return r.when != resetNever }
 
 // Queue adds the reset to a pipeline that ends with COMMIT.
 func (r *Reset) Queue(batch *pgx.Batch) {

@@ -37,6 +37,18 @@ func (s Statement) Query() (Query, bool) {
 	}, true
 }
 
+// IsQuery reports whether the statement reads or changes rows, as SELECT and UPDATE
+// do. Commands such as CALL, LOCK and SET are no queries.
+func (s Statement) IsQuery() bool {
+	tokens, err := tokensOf(s.Text)
+	if err != nil {
+		return false
+	}
+
+	main := mainOf(s.Text, tokens)
+	return main < len(tokens) && slices.Contains(mainKeywords, upper(s.Text, tokens[main]))
+}
+
 // Calls reports whether the statement calls a procedure.
 func (s Statement) Calls() bool {
 	tokens, err := tokensOf(s.Text)

@@ -66,6 +66,7 @@ type SQL struct {
 	Statements  []Template
 	Isolation   string        // the level, as in SQL; empty: the database's default
 	Mode        Mode          // what the statements themselves set
+	OnlyQueries bool          // each statement only reads or changes rows; see sqltext.Statement.IsQuery
 	Last        *Last         // the last statement; nil if it returns no rows or is a check
 	Apart       *Apart        // nil: the statements always run in a pipeline
 	LockTimeout time.Duration // longest wait for each lock, in whole milliseconds; 0: the database's setting

@@ -33,7 +33,7 @@ func NewSQL(statements []sqltext.Statement) SQL { return NewChecked(statements, 
 // statement to its refusal. A statement that cannot return rows cannot be a
 // check. If the last statement is a check, there is no result.
 func NewChecked(statements []sqltext.Statement, checks map[int]txn.Rejection) SQL {
-	var p SQL
+	p := SQL{OnlyQueries: true}
 	for n, s := range statements {
 		p.Rules.Fields = append(p.Rules.Fields, s.Fields()...)
 		s = s.WithoutRounding()
@@ -46,6 +46,7 @@ func NewChecked(statements []sqltext.Statement, checks map[int]txn.Rejection) SQ
 		}
 		p.Statements = append(p.Statements, t)
 		p.Mode.add(s)
+		p.OnlyQueries = p.OnlyQueries && s.IsQuery()
 	}
 
 	p.Apart = &Apart{}

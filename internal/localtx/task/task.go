@@ -26,6 +26,7 @@ type Task struct {
 
 	Apart *Apart // nil: the statements never have to run one by one
 
+	OnlyQueries   bool // see SQL
 	SetsMode      bool // see Mode
 	MayChangeRole bool // the program may take another role, so the service's statements have to run apart from it
 
@@ -104,6 +105,7 @@ func New(p Program, in Input, resultLimit int) (w Task, err error) {
 		w.Last = p.Last
 		w.MaxResultSize = resultLimit
 		w.Level = cmp.Or(p.Mode.Level, pgx.TxIsoLevel(p.Isolation))
+		w.OnlyQueries = p.OnlyQueries
 		w.SetsMode = p.Mode.IsSet
 		w.Apart = p.Apart
 		w.LockTimeout = p.LockTimeout
