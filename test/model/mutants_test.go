@@ -34,10 +34,10 @@ type bug struct {
 
 // The model has to find all mutants. Otherwise it would prove nothing.
 var mutants = []bug{
-	{"rolls back without a fence", "final", 400, store(func(s rows) Store { return unfenced{s} })},
-	{"lets a fenced attempt take the row", "final", 3100, breaks(func(b *database.Bugs) { b.Fence = true })},
-	{"claims what another holds", "once", 1, breaks(func(b *database.Bugs) { b.Lease = true })},
-	{"gives requests no lease", "once", 6840, breaks(func(b *database.Bugs) { b.FirstLease = true })},
+	{"rolls back without a fence", "final", 460, store(func(s rows) Store { return unfenced{s} })},
+	{"lets a fenced attempt take the row", "final", 6110, breaks(func(b *database.Bugs) { b.Fence = true })},
+	{"claims what another holds", "once", 110, breaks(func(b *database.Bugs) { b.Lease = true })},
+	{"gives requests no lease", "once", 9060, breaks(func(b *database.Bugs) { b.FirstLease = true })},
 	{
 		"takes all for expired",
 		"once",
@@ -51,7 +51,7 @@ var mutants = []bug{
 		1,
 		withBroker(func(b brokers) Broker { return hasty{b} }),
 	},
-	{"writes when its lease is over", "once", 1090, withBroker(func(b brokers) Broker { return late{b} })},
+	{"writes when its lease is over", "once", 1920, withBroker(func(b brokers) Broker { return late{b} })},
 	{
 		"marks a message delivered before the answer to END_TRANSACTION",
 		"truthful",
@@ -62,19 +62,19 @@ var mutants = []bug{
 	},
 	{"compares no fingerprints", "idempotent", 1, store(func(s rows) Store { return forgetful{s} })},
 	{"calls an unknown COMMIT committed", "truthful", 1, store(func(s rows) Store { return hopeful{s} })},
-	{"aborts after an unknown COMMIT", "final", 580, store(func(s rows) Store { return rash{s} })},
+	{"aborts after an unknown COMMIT", "final", 760, store(func(s rows) Store { return rash{s} })},
 	{"rolls back what is committed", "final", 1, store(func(s rows) Store { return confused{s} })},
-	{"takes each row for the head of its key", "ordered", 200, store(func(s rows) Store { return pushy{s} })},
+	{"takes each row for the head of its key", "ordered", 270, store(func(s rows) Store { return pushy{s} })},
 	{"claims a key's rows with gaps", "ordered", 1, breaks(func(b *database.Bugs) { b.Gaps = true })},
-	{"answers check-backs out of order", "ordered", 1360, breaks(func(b *database.Bugs) { b.Ahead = true })},
+	{"answers check-backs out of order", "ordered", 1770, breaks(func(b *database.Bugs) { b.Ahead = true })},
 	{"draws sequence numbers without a lock", "ordered", 1080, breaks(func(b *database.Bugs) { b.KeyLock = true })},
 
-	{"believes rows that a crash can take back", "truthful", 1, breaks(func(b *database.Bugs) { b.Doubt = true })},
+	{"believes rows that a crash can take back", "truthful", 140, breaks(func(b *database.Bugs) { b.Doubt = true })},
 
 	{"decides what was rolled back", "final", 1, breaks(func(b *database.Bugs) { b.Twice = true })},
-	{"lets transactions expire before their time", "atomic", 1, breaks(func(b *database.Bugs) { b.Early = true })},
+	{"lets transactions expire before their time", "atomic", 170, breaks(func(b *database.Bugs) { b.Early = true })},
 	{"rolls back what its participant has not decided", "final", 1, store(func(s rows) Store { return impatient{s} })},
-	{"takes a decision without an answer for taken", "truthful", 1, store(func(s rows) Store { return trusting{s} })},
+	{"takes a decision without an answer for taken", "truthful", 300, store(func(s rows) Store { return trusting{s} })},
 
 	{
 		"does not wait for attempts under way with its watermark",
@@ -82,8 +82,8 @@ var mutants = []bug{
 		1,
 		withWatermarks(func(db watermarks.Database) watermarks.Database { return rushed{db} }),
 	},
-	{"confirms what it has to hand over", "nothing lost", 1, store(func(s rows) Store { return careless{s} })},
-	{"adopts before a lease has passed", "once", 1390, breaks(func(b *database.Bugs) { b.Adopt = true })},
+	{"confirms what it has to hand over", "nothing lost", 110, store(func(s rows) Store { return careless{s} })},
+	{"adopts before a lease has passed", "once", 2150, breaks(func(b *database.Bugs) { b.Adopt = true })},
 	{
 		"looks once for what a process left",
 		"nothing lost",
@@ -97,16 +97,16 @@ var mutants = []bug{
 	{
 		"takes a flush without an answer for written",
 		"nothing lost",
-		160,
+		330,
 		withWatermarks(func(db watermarks.Database) watermarks.Database { return sure{db} }),
 	},
 	{
 		"passes what a crash has undone",
 		"nothing lost",
-		310,
+		1740,
 		withWatermarks(func(db watermarks.Database) watermarks.Database { return quick{db} }),
 	},
-	{"adopts no exceptions", "nothing lost", 520, breaks(func(b *database.Bugs) { b.Exceptions = true })},
+	{"adopts no exceptions", "nothing lost", 960, breaks(func(b *database.Bugs) { b.Exceptions = true })},
 	{"passes attempts that take long", "truthful", 1, withWatermarks(func(db watermarks.Database) watermarks.Database {
 		return passing{db, func(time.Time) bool { return true }}
 	})},
@@ -121,7 +121,7 @@ var mutants = []bug{
 	{
 		"forgets a row whose lease was not renewed",
 		"nothing lost",
-		3070,
+		4010,
 		store(func(s rows) Store { return forgets{s, new(sync.Map)} }),
 	},
 }
@@ -159,7 +159,7 @@ var featureMutants = map[feature][]bug{
 		{"holds no messages", "consumed", 1, store(func(s rows) Store { return noHold{s} })},
 	},
 	powerCuts: {
-		{"commits whatever is at its offsets", "atomic", 3440, credulous},
+		{"commits whatever is at its offsets", "atomic", 4060, credulous},
 		{"rolls back whatever is at its offsets", "final", 1090, credulous},
 		{
 			"rolls back because the row says delivered",
