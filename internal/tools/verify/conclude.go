@@ -72,7 +72,7 @@ func (e *examination) listUnproven() {
 				"their order cannot be checked", name, k.splitKeys)
 		}
 
-		seqsWereRead := e.report.Rows == "database" && e.run.db.hasLineColumn
+		seqsWereRead := e.report.Rows == "database"
 		if k.ordered && k.noSeq > 0 && seqsWereRead {
 			e.addUnproven("kind %s is ordered, and %d of its rows have no sequence number: their order cannot be checked",
 				name, k.noSeq)
@@ -95,9 +95,9 @@ func (e *examination) addNotes() {
 	}
 
 	ordered := slices.ContainsFunc(e.checker.kinds, func(k kindCount) bool { return k.ordered })
-	if ordered && (r.db == nil || !r.db.hasLineColumn) {
+	if ordered && r.db == nil {
 		e.addNote("order was checked only against the order of answers, " +
-			"because the rows' sequence numbers (column line) could not be read")
+			"because the rows' sequence numbers could not be read")
 	}
 
 	e.report.Notes = append(e.report.Notes, r.notes...)

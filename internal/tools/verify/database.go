@@ -18,19 +18,17 @@ import (
 // database reads the service's table. It has its own statements, so that it
 // does not repeat mistakes of the service.
 type database struct {
-	pool          *pgxpool.Pool
-	minID, maxID  string // the run's ids sort between these bounds
-	columns       string
-	table         string // the table or view that also has the state of the messages
-	hasLineColumn bool
-	hasHistory    bool
-	tracked       bool          // there may be tracked rows
-	retryTimeout  time.Duration // how long a query is retried
+	pool         *pgxpool.Pool
+	minID, maxID string        // the run's ids sort between these bounds
+	retryTimeout time.Duration // how long a query is retried
 }
 
 const (
 	rowColumns = `id, kind, state, delivery, abandoned, shard_key, topic, tag, keys, properties,
-	broker, queue_id, selector, reason, uniq_key, result::text, rejection::text, created_at, decided_at`
+	broker, queue_id, selector, reason, uniq_key, result::text, rejection::text, created_at, decided_at,
+	(SELECT t.seq FROM txsvc.transactions t WHERE t.id = current.id),
+	coalesce((SELECT max(h.detail) FROM txsvc.history h
+		WHERE h.transaction_id = id AND h.event = 'rerouted' AND h.detail LIKE '%declared gone for good%'), '')`
 	rowBatchSize = 5000
 )
 
@@ -53,10 +51,9 @@ func openDatabase(ctx context.Context, url, prefix string, retryTimeout time.Dur
 		pool:         pool,
 		minID:        prefix,
 		maxID:        prefix[:len(prefix)-1] + ".",
-		columns:      rowColumns,
 		retryTimeout: retryTimeout,
 	}
-	if err := retry(ctx, startTimeout, d.inspectSchema); err != nil {
+	if err := retry(ctx, startTimeout, d.checkSchema); err != nil {
 		pool.Close()
 		return nil, err
 	}
@@ -64,36 +61,18 @@ func openDatabase(ctx context.Context, url, prefix string, retryTimeout time.Dur
 	return d, nil
 }
 
-func (d *database) inspectSchema(ctx context.Context) error {
-	var table bool
-	err := d.pool.QueryRow(ctx, `SELECT to_regclass('txsvc.transactions') IS NOT NULL,
-		EXISTS (SELECT FROM pg_attribute
-			WHERE attrelid = to_regclass('txsvc.transactions') AND attname = 'seq' AND NOT attisdropped),
-		to_regclass('txsvc.current') IS NOT NULL,
-		to_regclass('txsvc.history') IS NOT NULL`).
-		Scan(&table, &d.hasLineColumn, &d.tracked, &d.hasHistory)
-
-	d.table = "txsvc.transactions"
-	if d.tracked {
-		d.table = "txsvc.current"
-	}
+func (d *database) checkSchema(ctx context.Context) error {
+	var hasTable, isMigrated bool
+	err := d.pool.QueryRow(ctx, `SELECT to_regclass('txsvc.transactions') IS NOT NULL, to_regclass('txsvc.seq') IS NOT NULL`).
+		Scan(&hasTable, &isMigrated)
 
 	switch {
 	case err != nil:
 		return fmt.Errorf("asking the database: %w", err)
-	case !table:
+	case !hasTable:
 		return errors.New("the database has no table txsvc.transactions: is it the one that the service uses?")
-	case d.hasLineColumn:
-		d.columns += ", seq"
-	default:
-		d.columns += ", null::bigint"
-	}
-
-	if d.hasHistory {
-		d.columns += `, coalesce((SELECT max(h.detail) FROM txsvc.history h
-			WHERE h.transaction_id = id AND h.event = 'rerouted' AND h.detail LIKE '%declared gone for good%'), '')`
-	} else {
-		d.columns += ", ''"
+	case !isMigrated:
+		return errors.New("the database lacks migrations of this program: run txsvc migrate up")
 	}
 
 	return nil
@@ -102,7 +81,7 @@ func (d *database) inspectSchema(ctx context.Context) error {
 func (d *database) close() { d.pool.Close() }
 
 func (d *database) scan(ctx context.Context, handle func(*Row)) error {
-	sql := `SELECT ` + d.columns + ` FROM ` + d.table + `
+	const sql = `SELECT ` + rowColumns + ` FROM txsvc.current
 		WHERE id > $1 COLLATE "C" AND id < $2 COLLATE "C" ORDER BY id COLLATE "C" LIMIT $3`
 
 	after := d.minID
@@ -116,7 +95,7 @@ func (d *database) scan(ctx context.Context, handle func(*Row)) error {
 }
 
 func (d *database) find(ctx context.Context, ids []string, handle func(*Row)) error {
-	_, _, err := d.query(ctx, handle, `SELECT `+d.columns+` FROM `+d.table+` WHERE id = ANY ($1)`, ids)
+	_, _, err := d.query(ctx, handle, `SELECT `+rowColumns+` FROM txsvc.current WHERE id = ANY ($1)`, ids)
 	return err
 }
 
@@ -198,14 +177,12 @@ func (d *database) pending(ctx context.Context) (n int, err error) {
 
 	// The condition delivery = 'pending' lets PostgreSQL use the partial index
 	// of pending rows.
-	sql := `SELECT count(*) FROM txsvc.transactions
-		WHERE delivery = 'pending' AND id > $1 COLLATE "C" AND id < $2 COLLATE "C"`
-	if d.tracked {
-		sql = `SELECT (` + sql + `) + (SELECT count(*) FROM txsvc.producers p JOIN txsvc.transactions t
+	const sql = `SELECT (SELECT count(*) FROM txsvc.transactions
+			WHERE delivery = 'pending' AND id > $1 COLLATE "C" AND id < $2 COLLATE "C")
+		+ (SELECT count(*) FROM txsvc.producers p JOIN txsvc.transactions t
 			ON t.created_at >= p.visible_before AND t.created_at < p.ceiling AND left(t.uniq_key, 20) = p.prefix
 			WHERE t.delivery = 'tracked' AND t.id > $1 COLLATE "C" AND t.id < $2 COLLATE "C"
 				AND EXISTS (SELECT FROM txsvc.current c WHERE c.id = t.id AND c.delivery = 'pending'))`
-	}
 
 	err = d.pool.QueryRow(ctx, sql, d.minID, d.maxID).Scan(&n)
 	return n, err

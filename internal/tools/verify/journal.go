@@ -33,7 +33,6 @@ type header struct {
 	Rate         float64      `json:"rate"`
 	Concurrency  int          `json:"concurrency"`
 	Starts       []queueStart `json:"starts"` // the ends of the queues before the first request
-	Lines        bool         `json:"lines"`  // the database stores the sequence numbers of ordered kinds
 }
 
 // queueStart is the end offset of one queue before the first request. The check

@@ -71,8 +71,8 @@ func TestRowsOfTheRunAreRead(t *testing.T) {
 
 	rightSeq := last.Line != nil && *last.Line == count-1
 	rightContent := last.Properties[propertyName] == "of-1" && len(last.Keys) == 2 && string(last.Result) == `{"x":1}`
-	if !d.hasLineColumn || !rightSeq || !rightContent {
-		t.Errorf("got lines %t and the last row %+v", d.hasLineColumn, last)
+	if !rightSeq || !rightContent {
+		t.Errorf("got the last row %+v", last)
 	}
 
 	if n, err := d.pending(t.Context()); err != nil || n != 7 {
@@ -86,22 +86,6 @@ func TestRowsOfTheRunAreRead(t *testing.T) {
 	}
 
 	assertChangesAreRead(t, conn, d, p)
-
-	dropLine(t, conn)
-	older, err := openDatabase(t.Context(), url, p.prefix, time.Minute)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(older.close)
-
-	err = older.find(t.Context(), []string{p.id(1)}, func(r *Row) {
-		found++
-		last = r
-	})
-	hasLines := older.hasLineColumn || last.Line != nil
-	if err != nil || found != 3 || hasLines {
-		t.Errorf("without lines: found %d, %v, lines %t, %+v", found, err, older.hasLineColumn, last)
-	}
 }
 
 // assertChangesAreRead checks that a business table is read correctly, whatever its
@@ -140,13 +124,5 @@ func assertChangesAreRead(t *testing.T, conn *pgx.Conn, d *database, p *plan) {
 	err = d.readChanges(t.Context(), "things", []string{p.id(3), "x"}, take)
 	if err != nil || len(ids) != 1 || ids[0] != p.id(3) {
 		t.Errorf("got %v, %v, want %s", ids, err, p.id(3))
-	}
-}
-
-// dropLine drops the column "line", which older versions of the schema do not have.
-func dropLine(t *testing.T, conn *pgx.Conn) {
-	t.Helper()
-	if _, err := conn.Exec(t.Context(), `ALTER TABLE txsvc.transactions DROP COLUMN seq CASCADE`); err != nil {
-		t.Fatal(err)
 	}
 }

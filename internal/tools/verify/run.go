@@ -234,7 +234,6 @@ func (r *Run) connect(ctx context.Context) (err error) {
 			return err
 		}
 
-		r.header.Lines = r.db.hasLineColumn
 		if err := r.checkTables(ctx); err != nil {
 			return err
 		}
