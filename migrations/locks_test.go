@@ -60,7 +60,7 @@ func TestUpBesideAReader(t *testing.T) {
 		t.Error(err)
 	}
 	if err := stop(); err != nil {
-		t.Errorf("the version before could not write: %v", err)
+		t.Errorf("a writer failed: %v", err)
 	}
 	if got := applied(t, url, migrations.Core); got != "core: all" {
 		t.Errorf("got %s", got)

@@ -28,7 +28,7 @@ type StraysError struct {
 func (e *StraysError) Error() string {
 	return "the schema txsvc is reserved for the service, but contains other objects: run\n  " +
 		strings.Join(e.Moves, ";\n  ") +
-		";\nand migrate again. The previous version also finds the objects there"
+		";\nand migrate again"
 }
 
 // MoveStrays moves the objects of a [StraysError] to the schema public, and

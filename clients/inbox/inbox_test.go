@@ -36,7 +36,7 @@ func TestOnceForEachGroupTopicAndID(t *testing.T) {
 }
 
 // Each row of the table is a list of calls for one id. An empty digest stands for
-// a call of first_time, such as that of an instance with earlier code.
+// a call of first_time.
 func TestMessagesThatShareAnID(t *testing.T) {
 	t.Parallel()
 	s := setup(t)

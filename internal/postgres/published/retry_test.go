@@ -8,7 +8,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
-// TestStoredFormats: rows of earlier releases have these fingerprints, and RocketMQ's
+// TestStoredFormats: stored rows have these fingerprints, and RocketMQ's
 // tools read message ids.
 func TestStoredFormats(t *testing.T) {
 	t.Parallel()

@@ -540,7 +540,7 @@ func (d *spec) check(open map[string]time.Time) error {
 		case d.isVisible(r) && r.visible == 0:
 			return fmt.Errorf("%s counts as visible, and is not", id)
 		case r.created < d.visible && !d.isVisible(r):
-			return fmt.Errorf("%s counts as visible for the version before, and not for this one", id)
+			return fmt.Errorf("%s began before visible_before, and does not count as visible", id)
 		case d.isVisible(r) && d.loggedAt(r.created).UnixMicro() != r.visible:
 			return fmt.Errorf("%s: the time is %s, want %d", id, d.loggedAt(r.created), r.visible)
 		case r.created >= d.ceiling:

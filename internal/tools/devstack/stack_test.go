@@ -24,7 +24,7 @@ import (
 
 // After an orderly stop, a new start in the same directory has the same data
 // and ports. PostgreSQL has its default durability here. The first start runs
-// the RocketMQ that released programs pin, because users keep their directories
+// an older RocketMQ, because users keep their directories
 // over an upgrade.
 func TestDataIsKeptOverARestart(t *testing.T) {
 	t.Parallel()

@@ -26,7 +26,7 @@ type Period struct {
 }
 
 // Add adds a count of Tally.Take. It ignores names that it does not know,
-// because a newer replica may have written them.
+// because they come from stored rows.
 func (p *Period) Add(name string, n int64) {
 	if p.Refused == nil {
 		p.Refused = make(map[string]int64)

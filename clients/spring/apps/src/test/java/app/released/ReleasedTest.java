@@ -15,7 +15,7 @@ import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.annotation.Transactional;
 
-/** Uses all that the first release has. It is compiled against that jar, and runs with today's. */
+/** Is compiled against a released jar, and runs with today's. */
 @SpringBootTest
 @ImportAutoConfiguration(TxsvcAutoConfiguration.class)
 @Transactional
