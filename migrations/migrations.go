@@ -1,5 +1,5 @@
-// Package migrations holds the database schema as embedded, paired, sequential
-// SQL files, and applies them.
+// Package migrations holds the database schema as embedded, sequential SQL
+// files, and applies them.
 //
 // There are two sets: core is what the service needs, in the schema txsvc;
 // example holds the tables of the shipped kinds, in the schema public, and
@@ -17,7 +17,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
 
 	"github.com/pressly/goose/v3"
 	"github.com/pressly/goose/v3/database"
@@ -48,6 +47,9 @@ type Status struct {
 // lock, because other sessions queue behind it. It tries again for two minutes,
 // and then returns an error that names the lock's holders. After a dump and
 // restore, Up repairs what it can, or names the way out.
+//
+// If a missing migration changes what replicas use, Up returns a [*ReplicaError]
+// while one is running. Applications can keep publishing.
 //
 // All objects in the schema txsvc belong to its owner afterwards, also if a
 // superuser or a member of that role migrates.
@@ -88,26 +90,29 @@ func UpTelling(ctx context.Context, url string, notify func(string), sets ...Set
 // applySet applies the missing migrations of one set.
 func applySet(ctx context.Context, as logins, set Set, notify func(string)) error {
 	db := as.of(set)
-	provider, err := newProvider(db, set)
+	isSubscriber, err := prepareSubscriber(ctx, as, set, notify)
 	if err != nil {
-		return err
-	}
-
-	if err := prepareSubscriber(ctx, as, set, notify); err != nil {
 		return fmt.Errorf("preparing a logical subscriber for the %s migrations: %w", set, err)
 	}
 	if err := repair(ctx, db, set, notify); err != nil {
 		return err
 	}
 
-	err = retryOnLockTimeout(ctx, as.user, notify, func() error {
-		if err := markWithoutPublishers(ctx, db, set); err != nil {
-			return err
-		}
-
-		_, err := provider.Up(ctx)
+	err = refuseReplicas(ctx, as, set, notify)
+	if _, isRunning := errors.AsType[*ReplicaError](err); isRunning {
 		return err
-	})
+	}
+	if err == nil {
+		err = markWithoutPublishers(ctx, db, set)
+	}
+	if err == nil && isSubscriber {
+		if err := followPublisher(ctx, as, set, notify); err != nil {
+			return fmt.Errorf("applying the %s migrations: %w", set, err)
+		}
+	}
+	if err == nil {
+		err = applyMissing(ctx, as, set, notify)
+	}
 	if err := explainFailure(ctx, db, set, err); err != nil {
 		return fmt.Errorf("applying the %s migrations: %w", set, err)
 	}
@@ -170,6 +175,7 @@ func checkEncoding(ctx context.Context, db *sql.DB) error {
 
 // Down reverts the newest applied migration of the set, and calls notify with the
 // reason when it waits. The data of dropped tables and columns is lost.
+// Down refuses a migration that has no Down section.
 func Down(ctx context.Context, url string, notify func(string), set Set) error {
 	return withOwner(ctx, url, notify, func(as logins) error {
 		db := as.of(set)
@@ -182,16 +188,19 @@ func Down(ctx context.Context, url string, notify func(string), set Set) error {
 			return err
 		}
 
+		last, err := lastApplied(ctx, provider, set)
+		if err != nil {
+			return err
+		}
+		if !last.hasDown {
+			return fmt.Errorf("%s migration %d cannot be undone: to go back, restore the database "+
+				"from a backup of before the upgrade; see docs/operations.md#going-back", set, last.version)
+		}
+
 		err = retryOnLockTimeout(ctx, as.user, notify, func() error {
 			_, err := provider.Down(ctx)
 			return err
 		})
-		if errors.Is(err, goose.ErrNoNextVersion) {
-			return fmt.Errorf("no %s migration is applied", set)
-		}
-		if err != nil && strings.Contains(err.Error(), "scheduled messages wait") {
-			return errScheduled
-		}
 		if err != nil {
 			return fmt.Errorf("rolling back a %s migration: %w", set, err)
 		}
@@ -200,12 +209,29 @@ func Down(ctx context.Context, url string, notify func(string), set Set) error {
 	})
 }
 
-// errScheduled replaces the refusal of migration 115. Its ways out need no replica,
-// because the replicas of the older release cannot cancel a message.
-var errScheduled = errors.New("scheduled messages wait, and no earlier release sends them. " +
-	"To send them, run txsvc migrate up, and keep a replica of this release until they are due. " +
-	"To cancel them, run: " +
-	`update txsvc.transactions set delivery = 'none', decided_at = now() where delivery = 'scheduled'`)
+// lastApplied returns the newest applied migration of a set.
+func lastApplied(ctx context.Context, provider *goose.Provider, set Set) (step, error) {
+	version, err := provider.GetDBVersion(ctx)
+	if err != nil {
+		return step{}, fmt.Errorf("reading the status of the %s migrations: %w", set, err)
+	}
+	if version == 0 {
+		return step{}, fmt.Errorf("no %s migration is applied", set)
+	}
+
+	steps, err := stepsOf(set)
+	if err != nil {
+		return step{}, err
+	}
+	for _, s := range steps {
+		if s.version == version {
+			return s, nil
+		}
+	}
+
+	return step{}, fmt.Errorf("%s migration %d is newer than this program: undo it with the program that has applied it",
+		set, version)
+}
 
 // List returns all migrations of the sets, oldest first. It changes nothing, so
 // it needs only the right to read.
@@ -290,7 +316,7 @@ func appliedVersions(ctx context.Context, db *sql.DB, set Set) (map[int64]bool, 
 // applied migrations.
 func (s Set) table() string { return "txsvc.migrations_" + string(s) }
 
-func newProvider(db *sql.DB, set Set) (*goose.Provider, error) {
+func newProvider(db *sql.DB, set Set, options ...goose.ProviderOption) (*goose.Provider, error) {
 	sub, err := fs.Sub(files, string(set))
 	if err != nil {
 		return nil, err
@@ -301,7 +327,8 @@ func newProvider(db *sql.DB, set Set) (*goose.Provider, error) {
 		return nil, err
 	}
 
-	provider, err := goose.NewProvider("", db, sub, goose.WithStore(store), goose.WithDisableGlobalRegistry(true))
+	options = append(options, goose.WithStore(store), goose.WithDisableGlobalRegistry(true))
+	provider, err := goose.NewProvider("", db, sub, options...)
 	if err != nil {
 		return nil, fmt.Errorf("reading the %s migrations: %w", set, err)
 	}

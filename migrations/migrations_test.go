@@ -3,6 +3,8 @@ package migrations_test
 import (
 	"context"
 	"fmt"
+	"io/fs"
+	"slices"
 	"strings"
 	"testing"
 
@@ -45,21 +47,43 @@ func TestUpStatusDown(t *testing.T) {
 		t.Errorf("status after down: got %s", got)
 	}
 
-	for applied(t, url, migrations.Core) != "core: none" {
-		down(t, url, migrations.Core)
-	}
-	if got := tables(t, url); got != "txsvc.migrations_core txsvc.migrations_example" {
-		t.Errorf("tables after down: got %s", got)
+	err := migrations.Down(t.Context(), url, func(string) {}, migrations.Example)
+	if err == nil || !strings.Contains(err.Error(), "no example migration is applied") {
+		t.Errorf("down with nothing left: got %v", err)
 	}
 
-	err := migrations.Down(t.Context(), url, func(string) {}, migrations.Core)
-	if err == nil || !strings.Contains(err.Error(), "no core migration is applied") {
-		t.Errorf("down with nothing left: got %v", err)
+	for err = nil; err == nil; {
+		err = migrations.Down(t.Context(), url, func(string) {}, migrations.Core)
+	}
+	if !strings.Contains(err.Error(), "cannot be undone: to go back, restore the database") {
+		t.Errorf("the last step down: got %v, want a refusal", err)
 	}
 
 	up(t, url, both...)
 	if got := applied(t, url, both...); got != "core: all, example: all" {
 		t.Errorf("status after up again: got %s", got)
+	}
+}
+
+// Down stops at a migration without a Down section, so nobody could run an earlier one.
+func TestDownSectionsAreReachable(t *testing.T) {
+	t.Parallel()
+	paths, err := fs.Glob(migrations.Files(), "core/*.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	final := ""
+	for _, path := range slices.Backward(paths) {
+		text, err := migrations.Files().ReadFile(path)
+		switch hasDown := strings.Contains(string(text), "-- +goose Down"); {
+		case err != nil:
+			t.Fatal(err)
+		case !hasDown && final == "":
+			final = path
+		case hasDown && final != "":
+			t.Errorf("%s cannot be undone, so delete the Down section of %s", final, path)
+		}
 	}
 }
 

@@ -16,14 +16,17 @@ import (
 // shows it. An object is a table, sequence, view, index or function, such as
 // "txsvc.audit", or a column, such as "txsvc.transactions.tenant".
 type step struct {
-	version int64
-	changes []change
+	version   int64
+	changes   []change
+	isGuarded bool // see guardedMark
+	hasDown   bool
 }
 
 type change struct {
 	object   string
 	removes  bool
 	optional bool // the service is correct without it: an index that only makes it faster
+	hasRows  bool // a removed table or column, which logical replication finds by its name
 }
 
 var (
@@ -33,8 +36,9 @@ var (
 	indexPattern = regexp.MustCompile(`(?i)^CREATE (UNIQUE )?INDEX (?:CONCURRENTLY )?` +
 		`(?:IF NOT EXISTS )?(\w+) ON (\w+)\.`)
 	addColumnPattern     = regexp.MustCompile(`(?i)\bADD COLUMN (?:IF NOT EXISTS )?(\w+)`)
-	renamePattern        = regexp.MustCompile(`(?i)^ALTER \w+ (IF EXISTS )?(\w+)\.(\w+) RENAME TO (\w+)`)
-	removePattern        = regexp.MustCompile(`(?i)^DROP `)
+	renamePattern        = regexp.MustCompile(`(?i)^ALTER (\w+) (IF EXISTS )?(\w+)\.(\w+) RENAME TO (\w+)`)
+	removeColumnPattern  = regexp.MustCompile(`(?i)\b(?:DROP|RENAME) COLUMN (?:IF EXISTS )?(\w+)`)
+	removePattern        = regexp.MustCompile(`(?i)^DROP (TABLE )?`)
 	dropKeyPattern       = regexp.MustCompile(`(?is)^ALTER TABLE (\w+\.\w+) .*\bDROP CONSTRAINT (?:IF EXISTS )?\w+_pkey\b`)
 	qualifiedNamePattern = regexp.MustCompile(`\b(?:txsvc|public)\.\w+`)
 	commentPattern       = regexp.MustCompile(`--.*`)
@@ -73,7 +77,9 @@ func readSteps(set Set) ([]step, error) {
 			return nil, fmt.Errorf("reading %s: %w", path, err)
 		}
 
-		up, _, _ := strings.Cut(string(text), "-- +goose Down")
+		up, _, hasDown := strings.Cut(string(text), "-- +goose Down")
+		steps[i].hasDown = hasDown
+		steps[i].isGuarded = strings.Contains(up, guardedMark)
 		for _, s := range statementPattern.FindAllString(commentPattern.ReplaceAllString(up, ""), -1) {
 			steps[i].changes = append(steps[i].changes, changesOf(s)...)
 		}
@@ -100,14 +106,22 @@ func changesOf(s string) (changes []change) {
 	}
 
 	if m := renamePattern.FindStringSubmatch(s); m != nil {
-		return []change{{object: m[2] + "." + m[3], removes: true}, {object: m[2] + "." + m[4], optional: m[1] != ""}}
+		return []change{
+			{object: m[3] + "." + m[4], removes: true, hasRows: strings.EqualFold(m[1], "TABLE")},
+			{object: m[3] + "." + m[5], optional: m[2] != ""},
+		}
 	}
 
-	if removePattern.MatchString(s) {
+	if m := removePattern.FindStringSubmatch(s); m != nil {
 		for _, name := range qualifiedNamePattern.FindAllString(s, -1) {
-			changes = append(changes, change{object: name, removes: true}, change{object: name + "_pkey", removes: true})
+			changes = append(changes, change{object: name, removes: true, hasRows: m[1] != ""},
+				change{object: name + "_pkey", removes: true})
 		}
 		return changes
+	}
+
+	for _, m := range removeColumnPattern.FindAllStringSubmatch(s, -1) {
+		changes = append(changes, change{object: qualifiedNamePattern.FindString(s) + "." + m[1], removes: true, hasRows: true})
 	}
 
 	// A column exists if its table does, so no column is required.

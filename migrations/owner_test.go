@@ -77,7 +77,7 @@ func (s site) wantWorking() {
 	s.wantOneOwner()
 
 	execSQL(s.t, s.as("service"), `DELETE FROM txsvc.known_queues; TABLE txsvc.unsent; TABLE txsvc.history_n_seq;
-		INSERT INTO txsvc.topics (name, ordered, selector, key_seed, asleep) VALUES ('t', true, 'hash', 0, true);
+		INSERT INTO txsvc.topics VALUES ('t', true, 'hash', now(), 0); UPDATE txsvc.topics SET asleep = true;
 		DO $$ BEGIN
 			ASSERT NOT has_table_privilege('txsvc.api_keys', 'INSERT, UPDATE, DELETE');
 			ASSERT NOT has_table_privilege('txsvc.migrations_core', 'INSERT, UPDATE, DELETE');
@@ -104,10 +104,6 @@ func TestEachLoginMigrates(t *testing.T) {
 				CREATE EVENT TRIGGER only_owner ON ddl_command_start WHEN TAG IN ('CREATE FUNCTION', 'CREATE TABLE')
 					EXECUTE FUNCTION public.only_owner()`))
 
-			up(t, s.as(login), migrations.Core)
-			for range 3 {
-				down(t, s.as(login), migrations.Core)
-			}
 			up(t, s.as(login), migrations.Core)
 
 			s.wantWorking()

@@ -120,10 +120,6 @@ func TestSchemaFileLoads(t *testing.T) {
 		t.Errorf("publishing: %v", err)
 	}
 
-	// The way down leaves something to upgrade.
-	if err := migrations.Down(t.Context(), url, func(string) {}, migrations.Core); err != nil {
-		t.Fatal(err)
-	}
 	up(t, url, migrations.Core)
 	if got := applied(t, url, migrations.Core); got != "core: all" {
 		t.Errorf("got %s, want core: all", got)

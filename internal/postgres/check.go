@@ -15,7 +15,7 @@ import (
 // The reasons why the database cannot be used. Their texts are safe to show to
 // anybody.
 var (
-	ErrNoTables = errors.New("the service's tables are missing or old: run txsvc migrate up")
+	ErrNoTables = errors.New(sessions.OldSchema)
 
 	errNoAnswer     = errors.New("the database does not answer")
 	errNoLogin      = errors.New("the database refuses the user's login")

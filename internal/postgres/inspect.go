@@ -55,7 +55,7 @@ func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
 		return nil, err
 	}
 
-	if why, ok := errors.AsType[*txn.Error](db.pool.WhyPassive(ctx)); ok {
+	if why, ok := errors.AsType[*txn.Error](db.pool.WhyPassive(ctx)); ok && why.Detail != sessions.OldSchema {
 		i.Passive = why.Detail
 	}
 	i.ConnectionLimit = int(db.pool.Limit())

@@ -47,6 +47,3 @@ CREATE TABLE txsvc.transactions (
 
 -- For the resolver. The index is small, because rows leave it when their messages are visible.
 CREATE INDEX transactions_pending ON txsvc.transactions (lease_until) WHERE delivery = 'pending';
-
--- +goose Down
-DROP TABLE txsvc.transactions;

@@ -32,12 +32,3 @@ DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_lines;
 CREATE INDEX CONCURRENTLY transactions_lines ON txsvc.transactions (topic, shard_key, line) WHERE delivery = 'pending' AND ordered;
 DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_pending;
 RESET lock_timeout;
-
--- +goose Down
-SET lock_timeout = '10min';
-DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_pending;
-CREATE INDEX CONCURRENTLY transactions_pending ON txsvc.transactions (lease_until) WHERE delivery = 'pending';
-RESET lock_timeout;
-ALTER TABLE txsvc.transactions DROP COLUMN IF EXISTS outbox, DROP COLUMN IF EXISTS ordered, DROP COLUMN IF EXISTS line,
-    ALTER COLUMN broker TYPE text, ALTER COLUMN topic TYPE text, ALTER COLUMN shard_key TYPE text;
-DROP SEQUENCE IF EXISTS txsvc.line;

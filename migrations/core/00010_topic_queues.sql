@@ -12,6 +12,3 @@ CREATE TABLE txsvc.topic_queues (
     previous    text[],
     in_use_from timestamptz NOT NULL DEFAULT clock_timestamp()
 );
-
--- +goose Down
-DROP TABLE txsvc.topic_queues;

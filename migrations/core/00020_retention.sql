@@ -11,7 +11,3 @@ INSERT INTO txsvc.retention DEFAULT VALUES;
 -- Each transaction leaves a dead row version when it is marked as delivered, and another one when it is deleted. With the
 -- default of 20 %, a large table would collect millions of them.
 ALTER TABLE txsvc.transactions SET (autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_insert_scale_factor = 0.05);
-
--- +goose Down
-ALTER TABLE txsvc.transactions RESET (autovacuum_vacuum_scale_factor, autovacuum_vacuum_insert_scale_factor);
-DROP TABLE txsvc.retention;

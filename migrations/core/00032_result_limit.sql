@@ -7,6 +7,3 @@ BEGIN
     RAISE EXCEPTION 'the result has % bytes, at most % are allowed (result_limit)', bytes, most USING ERRCODE = 'TX013';
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION txsvc.refuse_result(integer, integer);

@@ -4,6 +4,3 @@
 ALTER TABLE txsvc.topic_queues
     ADD COLUMN selector          text,
     ADD COLUMN previous_selector text; -- before the last acceptance
-
--- +goose Down
-ALTER TABLE txsvc.topic_queues DROP COLUMN selector, DROP COLUMN previous_selector;

@@ -7,6 +7,3 @@ CREATE TABLE txsvc.producers (
     prefix  text COLLATE "C" PRIMARY KEY,
     seen_at timestamptz NOT NULL DEFAULT clock_timestamp()
 );
-
--- +goose Down
-DROP TABLE txsvc.producers;

@@ -3,6 +3,3 @@
 -- of keys, other white space or other escapes, it is a repetition. Rows of the previous version have null, and use
 -- request_hash alone.
 ALTER TABLE txsvc.transactions ADD COLUMN fingerprint bytea;
-
--- +goose Down
-ALTER TABLE txsvc.transactions DROP COLUMN fingerprint;

@@ -39,17 +39,3 @@ SET lock_timeout = '10min';
 DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_created;
 CREATE INDEX CONCURRENTLY transactions_created ON txsvc.transactions (created_at);
 RESET lock_timeout;
-
--- +goose Down
--- The previous version does not know tracked rows. Stop all services first. The service will look for messages that may not
--- be visible.
-UPDATE txsvc.transactions t SET delivery = 'pending', attempts = 1, lease_until = clock_timestamp() + interval '10 seconds'
-    WHERE delivery = 'tracked' AND EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before);
-UPDATE txsvc.transactions SET delivery = 'delivered', delivered_at = decided_at, body = NULL WHERE delivery = 'tracked';
-SET lock_timeout = '10min';
-DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_created;
-RESET lock_timeout;
-DROP VIEW IF EXISTS txsvc.current;
-DROP TABLE IF EXISTS txsvc.visible;
-ALTER TABLE txsvc.producers DROP COLUMN IF EXISTS format, DROP COLUMN IF EXISTS visible_before, DROP COLUMN IF EXISTS settled_before,
-    DROP COLUMN IF EXISTS ceiling;

@@ -18,14 +18,3 @@ CREATE OR REPLACE VIEW txsvc.current AS
         body, result, rejection, created_at, decided_at, delivered_at, expires_at, lease_until, lease_epoch, attempts, last_error,
         outbox, ordered, line, abandoned, fenced
     FROM txsvc.transactions t;
-
--- +goose Down
-CREATE OR REPLACE VIEW txsvc.current AS
-    SELECT id, kind, state, CASE WHEN delivery <> 'tracked' THEN delivery
-            WHEN EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before) THEN 'pending'
-            ELSE 'delivered' END AS delivery,
-        shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
-        body, result, rejection, created_at, decided_at, delivered_at, expires_at, lease_until, lease_epoch, attempts, last_error,
-        outbox, ordered, line, abandoned, fenced
-    FROM txsvc.transactions t;
-ALTER TABLE txsvc.producers DROP COLUMN passed_before, DROP COLUMN exceptions;

@@ -15,16 +15,3 @@ BEGIN
     PERFORM tenant FROM txsvc.current LIMIT 0; -- fails where the text was not as expected
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
--- The previous version uses the ids of tenants unchanged, and answers the check-backs of their messages.
--- +goose StatementBegin
-DO $$
-DECLARE
-    definition text := regexp_replace(pg_get_viewdef('txsvc.current'::regclass), ',\s*(\w+\.)?tenant(\s+FROM)', '\2');
-BEGIN
-    DROP VIEW txsvc.current; -- a view cannot lose a column otherwise
-    EXECUTE 'CREATE VIEW txsvc.current AS ' || definition;
-END $$;
--- +goose StatementEnd
-ALTER TABLE txsvc.transactions DROP COLUMN tenant;

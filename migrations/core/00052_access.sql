@@ -27,7 +27,3 @@ CREATE TABLE txsvc.audit (
     outcome    text NOT NULL, -- begun, done, refused, failed
     status     integer        -- of the answer
 );
-
--- +goose Down
-DROP TABLE txsvc.audit;
-DROP TABLE txsvc.api_keys;

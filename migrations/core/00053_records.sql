@@ -26,10 +26,3 @@ SET lock_timeout = '10min';
 DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_uncommitted;
 CREATE INDEX CONCURRENTLY transactions_uncommitted ON txsvc.transactions (created_at) WHERE state <> 'committed';
 RESET lock_timeout;
-
--- +goose Down
-SET lock_timeout = '10min';
-DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_uncommitted;
-RESET lock_timeout;
-DROP TABLE IF EXISTS txsvc.cursor_key;
-DROP TABLE IF EXISTS txsvc.history;

@@ -18,8 +18,3 @@ CREATE TABLE txsvc.prepared (
 CREATE INDEX prepared_due ON txsvc.prepared (kind, due_at);
 -- Rows exist for seconds and are updated, so they need an early vacuum.
 ALTER TABLE txsvc.prepared SET (autovacuum_vacuum_scale_factor = 0.05, fillfactor = 80);
-
--- +goose Down
--- The previous version has no external kinds, so nobody could decide about transactions that are still prepared.
-UPDATE txsvc.transactions SET state = 'rolled_back', decided_at = clock_timestamp(), expires_at = NULL, body = NULL WHERE state = 'prepared';
-DROP TABLE txsvc.prepared;

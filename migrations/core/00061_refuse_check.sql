@@ -7,6 +7,3 @@ BEGIN
     RAISE EXCEPTION '%', number USING ERRCODE = 'TX014';
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION IF EXISTS txsvc.refuse_check(integer);

@@ -7,6 +7,3 @@ CREATE TABLE txsvc.retired_brokers (
     retired_at timestamptz NOT NULL DEFAULT clock_timestamp(),
     reason     text NOT NULL
 );
-
--- +goose Down
-DROP TABLE txsvc.retired_brokers;

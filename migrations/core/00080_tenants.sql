@@ -10,6 +10,3 @@ INSERT INTO txsvc.tenants (name)
     SELECT tenant FROM txsvc.api_keys WHERE tenant IS NOT NULL
     UNION SELECT tenant FROM txsvc.audit WHERE tenant IS NOT NULL
     UNION SELECT tenant FROM txsvc.transactions WHERE tenant IS NOT NULL;
-
--- +goose Down
-DROP TABLE txsvc.tenants;

@@ -9,9 +9,3 @@ SET lock_timeout = '10min';
 DROP INDEX CONCURRENTLY IF EXISTS txsvc.prepared_holds;
 CREATE UNIQUE INDEX CONCURRENTLY prepared_holds ON txsvc.prepared (holds) WHERE holds IS NOT NULL;
 RESET lock_timeout;
-
--- +goose Down
-SET lock_timeout = '10min';
-DROP INDEX CONCURRENTLY IF EXISTS txsvc.prepared_holds;
-RESET lock_timeout;
-ALTER TABLE txsvc.prepared DROP COLUMN IF EXISTS holds;

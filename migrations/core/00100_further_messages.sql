@@ -9,9 +9,3 @@ CREATE INDEX CONCURRENTLY transactions_parent ON txsvc.transactions (parent) WHE
 DROP INDEX CONCURRENTLY IF EXISTS txsvc.published_parent;
 CREATE INDEX CONCURRENTLY published_parent ON txsvc.published (parent) WHERE parent IS NOT NULL;
 RESET lock_timeout;
-
--- +goose Down
-SET lock_timeout = '10min';
-DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_parent;
-DROP INDEX CONCURRENTLY IF EXISTS txsvc.published_parent;
-RESET lock_timeout;

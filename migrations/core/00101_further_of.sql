@@ -16,6 +16,3 @@ BEGIN
             FROM txsvc.transactions t WHERE t.parent = owner_id) AS m);
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION txsvc.further_of(text);

@@ -4,7 +4,3 @@
 UPDATE txsvc.transactions SET traceparent = NULL, lease_until = clock_timestamp(), last_error = NULL, attempts = 0
     WHERE delivery = 'pending' AND lease_until = 'infinity' AND kind = 'txsvc.publish' AND broker <> ''
         AND (octet_length(traceparent) > 255 OR traceparent ~ '[^ -~]');
-
--- +goose Down
--- The messages stay due, because each version can send them.
-SELECT;

@@ -39,10 +39,3 @@ DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_late;
 CREATE INDEX CONCURRENTLY transactions_late ON txsvc.transactions (greatest(delivered_at, decided_at))
     WHERE greatest(delivered_at, decided_at) - created_at > interval '10 seconds';
 RESET lock_timeout;
-
--- +goose Down
-SET lock_timeout = '10min';
-DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_late;
-RESET lock_timeout;
-ALTER TABLE txsvc.transactions DROP COLUMN IF EXISTS drops_body, DROP COLUMN IF EXISTS resent_at;
-DROP TABLE IF EXISTS txsvc.losses, txsvc.brokers;

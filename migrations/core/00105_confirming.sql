@@ -33,8 +33,3 @@ EXCEPTION WHEN OTHERS THEN
     RETURN true;
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION txsvc.flush();
-DROP TABLE txsvc.flushes;
-DROP FUNCTION txsvc.may_be_lost();

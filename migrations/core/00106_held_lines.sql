@@ -72,10 +72,3 @@ BEGIN
     END IF;
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION txsvc.take_line(bigint);
-DROP FUNCTION txsvc.hold_line_by_row(bigint);
-DROP FUNCTION txsvc.insert_held_line(bigint);
-DROP TABLE txsvc.held_lines;
-DROP FUNCTION txsvc.delete_held_line();

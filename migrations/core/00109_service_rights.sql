@@ -43,8 +43,3 @@ BEGIN
     DROP TABLE txsvc.pending_roles;
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION txsvc.restrict_service;
-DROP TRIGGER protect_audit ON txsvc.audit;
-DROP FUNCTION txsvc.protect_audit;

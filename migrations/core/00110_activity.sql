@@ -16,6 +16,3 @@ CREATE TABLE txsvc.backlog (
     waiting      bigint NOT NULL,     -- the last count; of messages that are stuck, it holds until the next row
     oldest_since timestamptz NOT NULL -- when the oldest message of the last count was committed
 );
-
--- +goose Down
-DROP TABLE txsvc.activity, txsvc.backlog;

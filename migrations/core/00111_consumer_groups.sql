@@ -12,9 +12,3 @@ ALTER TABLE txsvc.losses
 
 -- The latest delivery among the deleted rows. A later message without a row means that the database has lost the row.
 ALTER TABLE txsvc.retention ADD COLUMN deleted_until timestamptz;
-
--- +goose Down
-UPDATE txsvc.losses SET state = 'repaired' WHERE state IN ('groups_ahead', 'unchecked');
-ALTER TABLE txsvc.retention DROP COLUMN deleted_until;
-ALTER TABLE txsvc.losses DROP COLUMN seen_at, DROP COLUMN rewound, DROP COLUMN cuts, DROP COLUMN unreadable, DROP COLUMN review_at;
-ALTER TABLE txsvc.brokers DROP COLUMN run_changed;

@@ -16,8 +16,3 @@ DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_withheld;
 CREATE INDEX CONCURRENTLY transactions_withheld ON txsvc.transactions (delivery, created_at)
     WHERE delivery IN ('scheduled', 'none') AND state = 'committed';
 RESET lock_timeout;
-
--- +goose Down
-DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_withheld;
-DROP INDEX CONCURRENTLY IF EXISTS txsvc.transactions_scheduled;
-ALTER TABLE txsvc.transactions DROP COLUMN IF EXISTS deliver_at;

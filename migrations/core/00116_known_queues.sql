@@ -12,6 +12,3 @@ CREATE TABLE txsvc.known_queues (
     java_queues text[] NOT NULL,
     java_order  text NOT NULL
 );
-
--- +goose Down
-DROP TABLE txsvc.known_queues;

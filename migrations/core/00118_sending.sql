@@ -56,11 +56,3 @@ BEGIN
     END LOOP;
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-LOCK TABLE txsvc.senders; -- and txsvc.sending
-DROP FUNCTION txsvc.skip_known_sender, txsvc.sending_topics CASCADE;
-INSERT INTO txsvc.senders
-    SELECT topic, sender, until, places, routes, brokers, queues, selectors, reasons FROM txsvc.sending
-    ON CONFLICT (topic) DO NOTHING;
-DROP TABLE txsvc.sending;

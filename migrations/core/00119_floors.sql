@@ -59,7 +59,3 @@ CREATE TRIGGER count_revival AFTER UPDATE OF delivery, lease_until, deliver_at O
             OLD.delivery <> 'pending' AND NEW.line = OLD.line OR NEW.lease_until < clock_timestamp() - interval '3 seconds')
         OR NEW.deliver_at < OLD.deliver_at)
     EXECUTE FUNCTION txsvc.count_revival();
-
--- +goose Down
-DROP FUNCTION txsvc.count_revival, txsvc.revision, txsvc.pending_since CASCADE;
-DROP SEQUENCE txsvc.revivals;

@@ -5,6 +5,3 @@
 ALTER TABLE txsvc.topics
     ADD COLUMN no_rewind boolean NOT NULL DEFAULT false,
     ADD COLUMN result_kinds text[];
-
--- +goose Down
-ALTER TABLE txsvc.topics DROP COLUMN no_rewind, DROP COLUMN result_kinds;

@@ -24,6 +24,3 @@ BEGIN
     END IF;
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION txsvc.require_new_id(text, bigint);

@@ -15,6 +15,3 @@ END $$;
 
 CREATE TRIGGER trim_history AFTER INSERT ON txsvc.history
     FOR EACH ROW EXECUTE FUNCTION txsvc.trim_history();
-
--- +goose Down
-DROP FUNCTION txsvc.trim_history CASCADE;

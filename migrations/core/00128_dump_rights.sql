@@ -41,6 +41,3 @@ BEGIN
     END LOOP;
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
--- The rights stay, because the tables stay.

@@ -19,7 +19,3 @@ END $$;
 -- +goose StatementEnd
 
 REVOKE ALL ON FUNCTION txsvc.clear_messages() FROM PUBLIC;
-
--- +goose Down
-
-DROP FUNCTION txsvc.clear_messages();

@@ -97,11 +97,3 @@ BEGIN
     RETURN names;
 END $function$;
 -- +goose StatementEnd
-
--- +goose Down
-
-DROP FUNCTION IF EXISTS txsvc.restore_settings();
-
-DROP FUNCTION IF EXISTS txsvc.save_settings(boolean);
-
-DROP FUNCTION IF EXISTS txsvc.settings_in_functions();

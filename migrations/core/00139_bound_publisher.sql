@@ -20,7 +20,3 @@ BEGIN
     END LOOP;
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-
-DROP DOMAIN txsvc.bound_publisher;

@@ -3,6 +3,3 @@
 -- that its kind had, so that a repeat is recognized after the path has gone to
 -- another kind. It is '' for a kind without a path, and NULL in earlier rows.
 ALTER TABLE txsvc.transactions ADD COLUMN path text;
-
--- +goose Down
-ALTER TABLE txsvc.transactions DROP COLUMN path;

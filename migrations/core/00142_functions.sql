@@ -12,7 +12,3 @@ BEGIN
         USING ERRCODE = 'TX013';
 END $function$;
 -- +goose StatementEnd
-
--- +goose Down
-
-DROP FUNCTION IF EXISTS txsvc.refuse_missing_result();

@@ -6,9 +6,3 @@
 ALTER TABLE txsvc.prepared
     ALTER COLUMN expires_at DROP NOT NULL,
     ADD COLUMN expiry_rule text;
-
--- +goose Down
--- The previous version needs an expiry, so the transactions without one get the longest.
-UPDATE txsvc.transactions SET expires_at = now() + interval '720 hours' WHERE state = 'prepared' AND expires_at IS NULL;
-UPDATE txsvc.prepared SET expires_at = now() + interval '720 hours' WHERE expires_at IS NULL;
-ALTER TABLE txsvc.prepared ALTER COLUMN expires_at SET NOT NULL, DROP COLUMN expiry_rule;

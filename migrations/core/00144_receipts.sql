@@ -32,6 +32,3 @@ BEGIN
     END LOOP;
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP TABLE txsvc.receipts;

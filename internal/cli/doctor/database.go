@@ -190,7 +190,7 @@ func Migrations(all []Migration) Finding {
 		About:    "migrations",
 		Found:    found,
 		Why:      "requests get 503 until the tables and columns of this version exist",
-		Do: "run txsvc migrate up as the role that owns the tables; this is safe while replicas run, " +
-			"and after a schema-only restore",
+		Do: "run txsvc migrate up as the role that owns the tables; it tells you if replicas must stop first, " +
+			"and is safe after a schema-only restore",
 	}
 }

@@ -36,19 +36,26 @@ var (
 	keyedTables = slices.Concat(writtenTables, []string{"api_keys", "publishers"})
 )
 
-// queryKeyless returns those of the tables $1 that lack their primary key. A
-// restore creates these keys after it has loaded all rows.
-const queryKeyless = `SELECT coalesce(string_agg(c.relname, ', ' ORDER BY c.relname), '') FROM pg_catalog.pg_class c
-	WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relname = ANY ($1::name[])
-		AND (SELECT true FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary) IS NULL`
+// OldSchema is the reason why a replica is passive until the newest table exists.
+// txsvc migrate up refuses to run beside a replica that works.
+const OldSchema = "the service's tables are missing or old: run txsvc migrate up"
+
+// The columns return those of the tables $1 that lack their primary key, and whether
+// the schema is old. A restore creates these keys after it has loaded all rows.
+const (
+	standingColumns = `coalesce(string_agg(c.relname, ', ' ORDER BY c.relname) FILTER (
+			WHERE (SELECT true FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary) IS NULL), ''),
+		(bool_or(c.relname = 'transactions') AND NOT bool_or(c.relname = 'dead_letters')) IS TRUE`
+	standingTables = ` FROM pg_catalog.pg_class c
+		WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relname = ANY ($1::name[])`
+
+	queryKeyless = `SELECT ` + standingColumns + standingTables
+)
 
 // queryStanding is queryKeyless, and also returns whether a logical subscription
 // writes any of the tables $2.
-const queryStanding = `SELECT coalesce(string_agg(c.relname, ', ' ORDER BY c.relname) FILTER (
-			WHERE (SELECT true FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary) IS NULL), ''),
-		bool_or(c.relname = ANY ($2::name[])
-			AND EXISTS (SELECT FROM pg_catalog.pg_subscription_rel r WHERE r.srrelid = c.oid)) IS TRUE
-	FROM pg_catalog.pg_class c WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relname = ANY ($1::name[])`
+const queryStanding = `SELECT ` + standingColumns + `, bool_or(c.relname = ANY ($2::name[])
+	AND EXISTS (SELECT FROM pg_catalog.pg_subscription_rel r WHERE r.srrelid = c.oid)) IS TRUE` + standingTables
 
 // queryRestoring looks for a pg_restore, which creates triggers and foreign keys
 // after the primary keys.
@@ -62,7 +69,7 @@ func IsDenied(err error) bool {
 }
 
 // standing knows whether the service may write to the database, or has to stay
-// passive because a restore or a subscription fills its tables.
+// passive because a restore or a subscription fills its tables, or they are old.
 type standing struct {
 	log      *slog.Logger
 	enforced atomic.Bool
@@ -78,8 +85,8 @@ type standing struct {
 // has a reason.
 func (p *Pool) StayPassiveOnCopies() { p.standing.enforced.Store(true) }
 
-// WhyPassive returns a *txn.Error if the database is a logical subscriber, or is
-// being restored.
+// WhyPassive returns a *txn.Error if the database is a logical subscriber, is being
+// restored, or has an old schema.
 func (p *Pool) WhyPassive(ctx context.Context) error {
 	return p.AcquireFunc(ctx, func(conn *pgxpool.Conn) error { return p.standing.read(ctx, conn.Conn()) })
 }
@@ -105,11 +112,11 @@ func (s *standing) read(ctx context.Context, conn *pgx.Conn) error {
 		return passive
 	}
 
-	var subscribed, restoring bool
+	var isOld, subscribed, restoring bool
 	var keyless string
-	allowed, err := s.ask(ctx, conn, queryStanding, []any{keyedTables, writtenTables}, &keyless, &subscribed)
+	allowed, err := s.ask(ctx, conn, queryStanding, []any{keyedTables, writtenTables}, &keyless, &isOld, &subscribed)
 	if err == nil && !allowed {
-		_, err = s.ask(ctx, conn, queryKeyless, []any{keyedTables}, &keyless)
+		_, err = s.ask(ctx, conn, queryKeyless, []any{keyedTables}, &keyless, &isOld)
 	}
 	if err == nil && passive != nil {
 		_, err = s.ask(ctx, conn, queryRestoring, nil, &restoring)
@@ -125,6 +132,8 @@ func (s *standing) read(ctx context.Context, conn *pgx.Conn) error {
 	case keyless != "":
 		passive = txn.DatabaseUnavailable(nil,
 			"the schema txsvc is incomplete, as during a restore: these tables lack their primary keys: %s", keyless)
+	case isOld:
+		passive = txn.DatabaseUnavailable(nil, OldSchema)
 	case restoring:
 		passive = txn.DatabaseUnavailable(nil, "the service waits until pg_restore has ended")
 	default:

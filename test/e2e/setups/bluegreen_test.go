@@ -5,6 +5,7 @@ package setups
 import (
 	"context"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,7 +18,8 @@ import (
 )
 
 // TestBlueGreen: a logical subscriber of all tables follows its publisher through
-// an upgrade in either order. Its replica is passive until the switch.
+// an upgrade, while an application publishes. If the subscriber comes first, it
+// stops before the old names go. Its replica is passive until the switch.
 func TestBlueGreen(t *testing.T) {
 	t.Parallel()
 	for _, first := range []string{"subscriber", "publisher"} {
@@ -32,17 +34,22 @@ func TestBlueGreen(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+			publish := func(id string) { blue.Exec(`SELECT txsvc.publish('elsewhere', 'k', 'x', id => '` + id + `')`) }
 
+			publish("early")
 			if first == "subscriber" {
-				migrate(green)
+				wantPublisherFirst(t, green)
 			}
+			publish("before")
 			migrate(blue)
-			active := blue.Start().Ready()
-			if first == "publisher" {
-				caughtUp(`SELECT max(version_id) FROM txsvc.migrations_core`)
-				migrate(green)
-			}
+			publish("after")
+			migrate(green)
 			migrate(green) // finds nothing to do
+
+			caughtUp(`SELECT count(*) FROM txsvc.published`)
+			blue.Exec(`DELETE FROM txsvc.published; DELETE FROM txsvc.transactions`)
+			caughtUp(`SELECT count(*) FROM txsvc.published`)
+			active := blue.Start().Ready()
 
 			passive := green.Start()
 			passive.AwaitNotReady("logical subscriber")
@@ -64,6 +71,22 @@ func TestBlueGreen(t *testing.T) {
 	}
 }
 
+// wantPublisherFirst ends the subscriber's wait for its publisher, and checks the advice.
+func wantPublisherFirst(t *testing.T, subscriber *servicetest.Env) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	err := migrations.UpTelling(ctx, subscriber.DatabaseURL, func(notice string) {
+		if strings.HasSuffix(notice, "of the publisher") {
+			cancel()
+		}
+	}, migrations.Core)
+	if err == nil || !strings.Contains(err.Error(), "migrate the publisher first") {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+}
+
 // newBlueGreen returns two databases with the schema of f7a5da4, and the same
 // topic. The second subscribes to the first.
 func newBlueGreen(t *testing.T) (blue, green *servicetest.Env) {
@@ -79,16 +102,13 @@ func newBlueGreen(t *testing.T) (blue, green *servicetest.Env) {
 	green.Group = blue.Group
 
 	for _, e := range []*servicetest.Env{blue, green} {
-		for e.Value(`SELECT max(version_id) FROM txsvc.migrations_core`) > 110 {
-			if err := migrations.Down(t.Context(), e.DatabaseURL, func(string) {}, migrations.Core); err != nil {
-				t.Fatal(err)
-			}
-		}
+		e.ResetSchema(110)
 	}
 
 	blue.Exec(`CREATE PUBLICATION blue FOR ALL TABLES`)
 	e2e.ExecIn(t, green.DatabaseURL, `CREATE SUBSCRIPTION green CONNECTION '`+blue.DatabaseURL+
 		`' PUBLICATION blue WITH (copy_data = false)`)
+	blue.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, line_seed) VALUES ('elsewhere', true, 'hash', 0)`)
 	t.Cleanup(func() { _, _ = green.DB.Exec(context.Background(), `DROP SUBSCRIPTION IF EXISTS green`) })
 
 	return blue, green

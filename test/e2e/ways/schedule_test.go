@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/e2e"
 	"github.com/txsvc/txsvc/test/harness/manual"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
@@ -265,19 +264,5 @@ func TestStrandedTimerIsReported(t *testing.T) {
 	settings := []string{"TXSVC_DATABASE_URL=" + e.DatabaseURL, "TXSVC_NAMESERVERS=" + e.Nameservers[0], "TXSVC_CONFIG=" + e.Config}
 	if out, err := servicetest.Command(t, settings, "doctor"); err == nil || !strings.Contains(out, "topic:removed") {
 		t.Errorf("doctor: got %s (%v), want a problem with the topic", out, err)
-	}
-
-	t.Log("the way back stops at the timer, and its advice needs no replica")
-	s.Stop()
-	down := func() error { return migrations.Down(t.Context(), e.DatabaseURL, func(string) {}, migrations.Core) }
-	refusal := down()
-	for refusal == nil {
-		refusal = down()
-	}
-
-	_, advice, _ := strings.Cut(refusal.Error(), "To cancel them, run: ")
-	e.Exec(advice)
-	if err := down(); err != nil {
-		t.Errorf("after %q: %v", advice, err)
 	}
 }
