@@ -49,7 +49,7 @@ linters:
         # The core reaches databases, brokers and clients only through its own interfaces.
         core:
           list-mode: lax
-          files: ["**/internal/{deadletters,delivery,messages,routing,selector,txn}/**", "!$test"]
+          files: ["**/internal/{deadletters,delivery,messages,routing,selector,survey,txn}/**", "!$test"]
           deny:
             - pkg: github.com/txsvc/txsvc/internal/http
             - pkg: github.com/txsvc/txsvc/internal/localtx

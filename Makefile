@@ -31,7 +31,7 @@ test-long: ## test damaged stores, the alerts' incidents, millions of rows, gene
 	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h ./test/e2e/manual -run 'TestCompiledClientsOfOwnKinds$$'
 	go test -tags long -race -count=1 -v -timeout 1h -p 1 ./test/bench ./internal/tools/devstack ./internal/rocketmq -run 'Test(ShortRun|ShortOverloadAndSoak|OlderVersions|AccessControlOfOldVersions)$$'
 	go test -tags long -count=1 -v -timeout 1h ./test/faults -run 'Test(LastByteOfTheDisk|LeaderReturnsWithItsStore|LeadersReturnUnderLoad)$$'
-	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h -p 1 ./test/e2e/manual ./test/e2e/promises -run 'Test(Incidents|RepairAtScale|HoldAtScale)$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h -p 1 ./test/e2e/manual ./test/e2e/promises -run 'Test(Incidents|PoisonMessageAtBothEnds|RepairAtScale|HoldAtScale)$$'
 	PATH="$$(.ci/tools --path):$$PATH" go test -C test/tools -tags long -count=1 -v -timeout 1h -run 'TestConsoleAtScale$$'
 	$(MAKE) test-all STAGES=unusual
 

@@ -1209,6 +1209,46 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
 
+  /v1/consumer-groups:
+    get:
+      operationId: listConsumerGroups
+      tags: [operations]
+      summary: How far each consumer group is behind, and whether it is stuck
+      description: |
+        Lists the groups that read a topic of the service, as far as the key may use the topic. The instance asks the brokers every 15 s, and
+        answers from memory. If a broker does not answer, a right is missing, or the service is behind a proxy, `complete` is false and
+        `detail` says why.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The latest readings.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/ConsumerGroups'
+              example:
+                groups:
+                  - group: billing
+                    state: stuck
+                    topics: [orders]
+                    consumers: 2
+                    lag: 31
+                    oldest_seconds: 412.5
+                    stall: {seconds: 412.5, topic: orders, queue: {broker: broker-a, id: 3}, offset: 1207}
+                    detail: null
+                complete: true
+                detail: null
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
   /v1/half-messages:
     get:
       operationId: listHalfMessages
@@ -3635,6 +3675,71 @@ components:
         detail:
           type: [string, 'null']
           description: Why it is not complete.
+    ConsumerGroups:
+      type: object
+      additionalProperties: false
+      required: [groups, complete, detail]
+      properties:
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/ConsumerGroupState'}
+          description: Sorted by name.
+        complete:
+          type: boolean
+        detail:
+          type: [string, 'null']
+          description: Why the answer is not complete.
+    ConsumerGroupState:
+      type: object
+      additionalProperties: false
+      required: [group, state, topics, consumers, lag, oldest_seconds, stall, detail]
+      properties:
+        group:
+          type: string
+        state:
+          type: string
+          enum: [ok, stuck, abandoned, broadcasting, unknown]
+          description: |
+            `stuck`: a stall has lasted for more than two minutes. `abandoned`: the group has no consumers, and has left its messages unread
+            for more than a day. `broadcasting`: only the group's consumers know their offsets. `unknown`: see `detail`.
+        topics:
+          type: array
+          items: {type: string}
+          description: The service's topics that the group reads.
+        consumers:
+          type: integer
+          description: The consumers that are connected to a broker. A proxy can hide its consumers.
+        lag:
+          type: [integer, 'null']
+          format: int64
+          description: The messages that the group has not consumed, including retries that are due. Null if no broker shows the offsets.
+        oldest_seconds:
+          type: [number, 'null']
+          description: The age of the oldest of these messages.
+        stall:
+          oneOf:
+            - $ref: '#/components/schemas/ConsumerStall'
+            - type: 'null'
+        detail:
+          type: [string, 'null']
+          description: Why a broker does not show the group. The numbers may then be old or too low.
+    ConsumerStall:
+      type: object
+      description: The queue in which a group's offset has stood still for the longest time while a message waited there.
+      additionalProperties: false
+      required: [seconds, topic, queue, offset]
+      properties:
+        seconds:
+          type: number
+        topic:
+          type: string
+          description: One of the service's topics, or a retry topic of the group.
+        queue:
+          $ref: '#/components/schemas/Queue'
+        offset:
+          type: integer
+          format: int64
+          description: The offset of the message that waits.
     AcceptedQueues:
       type: object
       description: The accepted list, when a selector of the topic has `refuse`.

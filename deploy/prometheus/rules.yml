@@ -94,6 +94,26 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} can skip messages after a loss of {{ $labels.broker }}; run: {{ $labels.command }}'
           runbook_url: docs/alerts.md#txsvcconsumergroupahead
+      - alert: TxsvcConsumerStuck
+        expr: 'max by (job, group) (txsvc_consumer_stalled_seconds) > 120'
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: 'Group {{ $labels.group }} has stopped moving while messages wait'
+          runbook_url: docs/alerts.md#txsvcconsumerstuck
+      - alert: TxsvcDeadLetters
+        expr: 'max by (job, group) (txsvc_consumer_dead_letters) > 0 and time() - max by (job, group) (txsvc_consumer_newest_dead_letter_timestamp_seconds) < 86400'
+        labels: {severity: page}
+        annotations:
+          summary: 'Group {{ $labels.group }} has given messages up'
+          runbook_url: docs/alerts.md#txsvcdeadletters
+      - alert: TxsvcConsumerUnseen
+        expr: 'max by (job, group) (txsvc_consumer_visible) == 0'
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'txsvc cannot see whether group {{ $labels.group }} is stuck or has dead letters'
+          runbook_url: docs/alerts.md#txsvcconsumerunseen
       - alert: TxsvcLossUnchecked
         expr: 'max by (job, broker) (txsvc_losses_unchecked) > 0'
         for: 5m

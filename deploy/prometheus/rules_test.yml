@@ -170,6 +170,64 @@ tests:
               summary: 'Group billing can skip messages after a loss of broker-a; run: sh mqadmin'
               runbook_url: docs/alerts.md#txsvcconsumergroupahead
       - {alertname: TxsvcConsumerGroupAhead, eval_time: 80m}
+  - name: TxsvcConsumerStuck
+    interval: 1m
+    input_series:
+      # Replica b restarts during the stall. The group mail stalls only for a rollout.
+      - {series: 'txsvc_consumer_stalled_seconds{group="billing",instance="a:8080",job="txsvc"}', values: '0x4 60+60x19 0x10'}
+      - {series: 'txsvc_consumer_stalled_seconds{group="billing",instance="b:8080",job="txsvc"}', values: '0x4 60+60x9 stale 0 780+60x7 0x10'}
+      - {series: 'txsvc_consumer_stalled_seconds{group="mail",instance="a:8080",job="txsvc"}', values: '0x9 30 90 150 0x20'}
+    alert_rule_test:
+      - {alertname: TxsvcConsumerStuck, eval_time: 7m}
+      - alertname: TxsvcConsumerStuck
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: txsvc, group: billing, severity: page}
+            exp_annotations:
+              summary: 'Group billing has stopped moving while messages wait'
+              runbook_url: docs/alerts.md#txsvcconsumerstuck
+      - alertname: TxsvcConsumerStuck
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {job: txsvc, group: billing, severity: page}
+            exp_annotations:
+              summary: 'Group billing has stopped moving while messages wait'
+              runbook_url: docs/alerts.md#txsvcconsumerstuck
+      - {alertname: TxsvcConsumerStuck, eval_time: 26m}
+  - name: TxsvcDeadLetters
+    interval: 1m
+    input_series:
+      # The dead letters of billing are replayed. Those of legacy are two days old.
+      - {series: 'txsvc_consumer_dead_letters{group="billing",instance="a:8080",job="txsvc"}', values: '0x4 2x19 0x10'}
+      - {series: 'txsvc_consumer_newest_dead_letter_timestamp_seconds{group="billing",instance="a:8080",job="txsvc"}', values: '_x5 300x19 stale'}
+      - {series: 'txsvc_consumer_dead_letters{group="legacy",instance="a:8080",job="txsvc"}', values: '36x40'}
+      - {series: 'txsvc_consumer_newest_dead_letter_timestamp_seconds{group="legacy",instance="a:8080",job="txsvc"}', values: '-172800x40'}
+    alert_rule_test:
+      - {alertname: TxsvcDeadLetters, eval_time: 4m}
+      - alertname: TxsvcDeadLetters
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: txsvc, group: billing, severity: page}
+            exp_annotations:
+              summary: 'Group billing has given messages up'
+              runbook_url: docs/alerts.md#txsvcdeadletters
+      - {alertname: TxsvcDeadLetters, eval_time: 26m}
+  - name: TxsvcConsumerUnseen
+    interval: 1m
+    input_series:
+      # One replica sees the group mail, which is enough for the other alerts.
+      - {series: 'txsvc_consumer_visible{group="billing",instance="a:8080",job="txsvc"}', values: '1x4 0x60'}
+      - {series: 'txsvc_consumer_visible{group="mail",instance="a:8080",job="txsvc"}', values: '0x65'}
+      - {series: 'txsvc_consumer_visible{group="mail",instance="b:8080",job="txsvc"}', values: '1x65'}
+    alert_rule_test:
+      - {alertname: TxsvcConsumerUnseen, eval_time: 15m}
+      - alertname: TxsvcConsumerUnseen
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: txsvc, group: billing, severity: ticket}
+            exp_annotations:
+              summary: 'txsvc cannot see whether group billing is stuck or has dead letters'
+              runbook_url: docs/alerts.md#txsvcconsumerunseen
   - name: TxsvcLossUnchecked
     interval: 1m
     input_series:

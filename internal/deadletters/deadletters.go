@@ -141,6 +141,10 @@ const textProxied = "a proxy does not show dead letters"
 // Service answers questions about dead letters, and replays them. It is safe for
 // concurrent use. Its errors are *txn.Error, unless ctx has ended.
 type Service struct {
+	// IsForeign reports whether a group is known to read none of the topics. The service
+	// has no rights on other applications' groups, and that leaves no gap. It may be nil.
+	IsForeign func(group string) bool
+
 	brokers Brokers
 	index   Index
 	topics  []string

@@ -122,6 +122,8 @@ func (s *Service) readsOwnTopic(ctx context.Context, group string, brokers []str
 	switch {
 	case slices.ContainsFunc(all, func(topic string) bool { return slices.Contains(s.topics, topic) }):
 		return true, nil
+	case err != nil && !isNamed && s.IsForeign != nil && s.IsForeign(group):
+		return false, nil
 	case err != nil:
 		return false, brokerError{err}
 	default:

@@ -28,6 +28,7 @@ type Config struct {
 	HalfMessages api.HalfMessages
 	Consumers    api.Consumers
 	DeadLetters  DeadLetters
+	Survey       api.Survey
 	Messages     api.Messages
 	Reconciler   operator.Reconciler // nil: the service is behind a proxy
 	Losses       operator.Losses
@@ -118,6 +119,7 @@ func (c *Config) apiHandlers(bodies *input.Bodies, auditor *audit.Auditor) *api.
 		HalfMessages: c.HalfMessages,
 		Consumers:    c.Consumers,
 		DeadLetters:  c.DeadLetters,
+		Survey:       c.Survey,
 		Messages:     c.Messages,
 		Kinds:        kinds,
 		Topics:       c.Topics,

@@ -105,6 +105,9 @@ func addRoutes(r chi.Router, c *Config) error {
 	r.Get("/v1/dead-letters/messages", g.handle(access.ScopeRead, apps.ListDeadLetters))
 	r.Post("/v1/dead-letters/replays", g.handle(access.ScopeOperate, bodies.WithBody(ops.ReplayDeadLetters)))
 
+	// The survey of all consumer groups, from memory.
+	r.Get("/v1/consumer-groups", g.handle(access.ScopeRead, apps.ListConsumerGroups))
+
 	// Half messages that nobody has committed or rolled back yet.
 	r.Get("/v1/half-messages", g.handle(access.ScopeRead, apps.ListHalfMessages))
 

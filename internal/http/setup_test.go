@@ -259,6 +259,7 @@ func (h *harness) config() httpapi.Config {
 		HalfMessages: &h.halfMessages,
 		Consumers:    partialConsumers{},
 		DeadLetters:  partialDeadLetters{},
+		Survey:       partialSurvey{},
 		Messages:     h.messages,
 		Reconciler:   &h.reconciler,
 		Losses:       &h.reconciler,

@@ -181,7 +181,7 @@ func (ix *Index) TopicGroups(ctx context.Context, topic, broker string) (txn.Top
 
 // mayBeAhead reports whether the group's offsets in single queues are worth a look.
 func (ix *Index) mayBeAhead(ctx context.Context, topic, broker, group string) (bool, error) {
-	queues, err := ix.remote.Reader().Progress(ctx, broker, group, topic)
+	queues, err := ix.remote.Reader().Positions(ctx, broker, group, topic)
 	switch {
 	case remoting.IsForbidden(err): // single offsets need the same rights
 		return false, nil
@@ -191,7 +191,7 @@ func (ix *Index) mayBeAhead(ctx context.Context, topic, broker, group string) (b
 		return false, QueryError(err, "reading a consumer group's offsets")
 	}
 
-	return slices.ContainsFunc(queues, func(q remoting.QueueProgress) bool { return q.Offset > q.End }), nil
+	return slices.ContainsFunc(queues, func(q remoting.QueuePosition) bool { return q.Offset > q.End }), nil
 }
 
 // HasHiddenConsumer reports whether a group pulls without a connection; see

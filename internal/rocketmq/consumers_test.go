@@ -32,7 +32,7 @@ func TestTopicGroups(t *testing.T) {
 		}
 
 		// TopicGroups also says "may be ahead" if the broker fails.
-		queues, err := f.reader.Reader().Progress(t.Context(), broker, "beyond", topic)
+		queues, err := f.reader.Reader().Positions(t.Context(), broker, "beyond", topic)
 		if err != nil || len(queues) != 3 {
 			t.Errorf("got the offsets %+v (%v), want those of 3 queues", queues, err)
 		}

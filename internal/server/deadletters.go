@@ -8,5 +8,8 @@ import (
 // newDeadLetters returns the generation's service for dead letters.
 func (g *generation) newDeadLetters() *deadletters.Service {
 	brokers, _ := g.connection.Messaging.(deadletters.Brokers) // nil behind a proxy
-	return deadletters.New(brokers, letters.New(g.store.DB), TopicNames(g.plan.File), g.timing)
+	service := deadletters.New(brokers, letters.New(g.store.DB), TopicNames(g.plan.File), g.timing)
+	service.IsForeign = g.survey.IsForeign
+
+	return service
 }

@@ -209,6 +209,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		Tracer:       p.tracer,
 		Consumers:    mq,
 		DeadLetters:  g.deadLetters,
+		Survey:       p.survey,
 		Reconciler:   reconciler,
 		Losses:       store,
 		Memory:       p.requestMemory,
@@ -256,6 +257,7 @@ func (g *generation) start(ctx context.Context) error {
 	}
 
 	g.deliveries.RegisterBrokers(ctx)
+	g.survey.Follow(TopicNames(g.plan.File), g.deadLetters)
 
 	g.startLoops(ctx)
 

@@ -16,6 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/audit"
 	"github.com/txsvc/txsvc/internal/postgres/floors"
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
+	"github.com/txsvc/txsvc/internal/survey"
 	"github.com/txsvc/txsvc/internal/telemetry/traces"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/flow"
@@ -38,6 +39,7 @@ type process struct {
 	residue       *residue.Watcher
 	flights       flow.Flights // the running requests of all generations
 	connection    *connection
+	survey        *survey.Survey // it outlasts reloads, because it compares readings
 	databaseKeys  *apikeys.Table
 	auditRecords  *audit.Records
 	tally         tally.Tally
@@ -107,6 +109,8 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, requestLog *
 		return nil, err
 	}
 	p.connection = &connection{Messaging: mq}
+	p.survey = newSurvey(mq)
+	p.registry.MustRegister(consumerMetrics{p.survey})
 
 	p.tenants = apikeys.NewTenants(p.db, p.auth.tenants, log)
 	p.auth.access.Anonymous = s.Anonymous
@@ -155,12 +159,12 @@ func (p *process) startFirst(ctx context.Context, first *generation) error {
 }
 
 // run reloads keys, certificates and tenants in the background, watches the database's
-// code, and writes the counts. stop ends that, and waits for it.
+// code and the consumer groups, and writes the counts. stop ends that, and waits for it.
 func (p *process) run(ctx context.Context) (stop func()) {
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 
 	var loops sync.WaitGroup
-	for _, loop := range append(p.auth.loops, p.tenants.Run, p.counts.Run, p.residue.Run) {
+	for _, loop := range append(p.auth.loops, p.tenants.Run, p.counts.Run, p.residue.Run, p.survey.Run) {
 		loops.Go(func() { loop(background) })
 	}
 	if p.sweeper != nil {

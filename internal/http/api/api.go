@@ -26,6 +26,7 @@ type Handlers struct {
 	HalfMessages HalfMessages
 	Consumers    Consumers
 	DeadLetters  DeadLetters
+	Survey       Survey
 	Messages     Messages
 
 	Kinds   permit.Kinds

@@ -67,23 +67,16 @@ func (r Reader) TopicsOfGroup(ctx context.Context, broker, group string) ([]stri
 	return list.Topics, nil
 }
 
-// topicPattern finds the topics in the keys of a reply's table; see progressPattern.
-var topicPattern = regexp.MustCompile(`"topic"\s*:\s*"([^"]+)"`)
-
 // topicsWithProgress is TopicsOfGroup at a higher cost, because the broker also looks
 // at each queue.
 func (r Reader) topicsWithProgress(ctx context.Context, broker, group string) (topics []string, err error) {
-	reply, err := r.client.callBroker(ctx, broker, &request{
-		op:     "consumer offsets",
-		code:   codeConsumeStats,
-		header: fieldList{{"consumerGroup", group}},
-	})
+	positions, err := r.Positions(ctx, broker, group, "")
 	if err != nil {
 		return nil, err
 	}
 
-	for _, match := range topicPattern.FindAllSubmatch(reply.Body, -1) {
-		topics = append(topics, string(match[1]))
+	for _, p := range positions {
+		topics = append(topics, p.Topic)
 	}
 	slices.Sort(topics)
 
@@ -97,7 +90,7 @@ type QueueStats struct {
 	LastStoredAt int64 `json:"lastUpdateTimestamp"` // in Unix milliseconds
 }
 
-// statsPattern finds the values of the reply's table; see progressPattern.
+// statsPattern finds the values of the reply's table; see decodePositions.
 var statsPattern = regexp.MustCompile(`\{[^{}]*"maxOffset"\s*:[^{}]*\}`)
 
 // TopicStats returns the topic's queues on the broker, in no particular order. The

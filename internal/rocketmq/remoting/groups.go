@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -39,32 +40,6 @@ func (r Reader) Groups(ctx context.Context, broker, topic string) ([]string, err
 func (r Reader) ConsumerOffset(ctx context.Context, broker, group, topic string, queueID int) (int64, error) {
 	return r.offset(ctx, broker, "consumer offset", codeConsumerOffset, topic, queueID,
 		Field{"consumerGroup", group}, Field{"setZeroIfNotFound", "false"})
-}
-
-// QueueProgress is a group's position in one queue.
-type QueueProgress struct {
-	Offset int64 `json:"consumerOffset"` // 0 if the group has none
-	End    int64 `json:"brokerOffset"`   // the broker reads it before the offset
-}
-
-// progressPattern finds the values of the reply's table. That table is no JSON,
-// because its keys are objects.
-var progressPattern = regexp.MustCompile(`\{[^{}]*"brokerOffset"\s*:[^{}]*\}`)
-
-// Progress returns the group's position in each queue that the topic has on the
-// broker, in no particular order.
-func (r Reader) Progress(ctx context.Context, broker, group, topic string) ([]QueueProgress, error) {
-	const op = "consumer offsets"
-	reply, err := r.client.callBroker(ctx, broker, &request{
-		op:     op,
-		code:   codeConsumeStats,
-		header: fieldList{{"consumerGroup", group}, {fieldTopic, topic}},
-	})
-	if err != nil {
-		return nil, err
-	}
-
-	return decodeTable[QueueProgress](op, progressPattern, reply.Body)
 }
 
 // SetConsumerOffset stores a group's offset in a queue, as a consumer does. It
@@ -104,6 +79,7 @@ func (a Admin) UpdateConsumerOffset(ctx context.Context, broker, group, topic st
 type GroupState struct {
 	Clients      []string // their ids
 	Languages    []string // of their libraries, such as JAVA or GO
+	Topics       []string // that they subscribe to, sorted
 	Broadcasting bool
 }
 
@@ -123,13 +99,14 @@ func (r Reader) GroupState(ctx context.Context, broker, group string) (GroupStat
 			Client   string `json:"clientId"`
 			Language string `json:"language"`
 		} `json:"connectionSet"`
-		Model string `json:"messageModel"`
+		Model         string              `json:"messageModel"`
+		Subscriptions map[string]struct{} `json:"subscriptionTable"`
 	}
 	if err := unmarshalLoose(reply.Body, &body); err != nil {
 		return GroupState{}, fmt.Errorf("%s: %w", req.op, err)
 	}
 
-	state := GroupState{Broadcasting: body.Model == "BROADCASTING"}
+	state := GroupState{Broadcasting: body.Model == "BROADCASTING", Topics: slices.Sorted(maps.Keys(body.Subscriptions))}
 	for _, c := range body.Connections {
 		state.Clients = append(state.Clients, c.Client)
 		state.Languages = append(state.Languages, c.Language)

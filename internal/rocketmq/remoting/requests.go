@@ -28,6 +28,7 @@ const (
 	codeDeleteTopic      = 215
 	codeForgetTopic      = 216 // for name servers
 	codeResetOffset      = 222
+	codeConsumeTimes     = 303
 	codeSendV2           = 310
 	codeSendBatch        = 320
 	codeTopicsOfGroup    = 343

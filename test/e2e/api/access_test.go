@@ -132,6 +132,7 @@ var accessMatrix = []struct {
 		false,
 		"401 401 401  403 403 403 403 200  200 200 200 200",
 	},
+	{"GET /v1/consumer-groups", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{"GET /v1/half-messages", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{
 		"POST /v1/reconciliations",

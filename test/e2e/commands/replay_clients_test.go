@@ -137,6 +137,9 @@ func testReplay(t *testing.T, version string, clients []string) {
 		p.awaitDeliveries(delivery(g, "poison", true), 1)
 		p.awaitDeliveries(delivery(g, "before", true), 1)
 	}
+
+	// The survey knows each kind of group, and no replay leaves one behind.
+	awaitSurvey(p.s, fmt.Sprintf(`^\{"groups":\[(\{[^}]*"state":"ok",[^}]*"lag":0,[^}]*\},?){%d}\],"complete":true`, len(groups)+1))
 }
 
 // poisoned runs consumer groups, and counts their deliveries.
@@ -285,7 +288,7 @@ func (p *poisoned) awaitEnd(g poisonedGroup) {
 	}
 
 	await.Success(p.T, servicetest.ReadyTimeout, func() error {
-		queues, err := p.MQ.Reader().Progress(p.T.Context(), "broker-a", g.String(), p.Topic)
+		queues, err := p.MQ.Reader().Positions(p.T.Context(), "broker-a", g.String(), p.Topic)
 		for _, q := range queues {
 			if q.Offset != q.End {
 				return fmt.Errorf("%s is at %d of %d", g, q.Offset, q.End)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/e2e"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
@@ -35,6 +36,9 @@ func TestDashboard(t *testing.T) {
 	}
 
 	e := servicetest.NewEnv(t)
+	if err := e.MQ.Admin().SetConsumerOffset(t.Context(), devstack.BrokerName(0), "billing-"+e.Group, e.Topic, 0, 0); err != nil {
+		t.Fatal(err)
+	}
 	s := e.Start().Ready()
 	prometheus := e2e.StartPrometheus(t, strings.TrimPrefix(s.URL, "http://"))
 

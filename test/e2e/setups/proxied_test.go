@@ -55,6 +55,7 @@ func TestBehindProxy(t *testing.T) {
 
 	for _, path := range []string{
 		"/v1/transactions/reloaded/consumers", "/v1/topics/" + e.Topic + "/usage", "/v1/dead-letters",
+		"/v1/consumer-groups",
 	} {
 		e2e.WantPage(replicas[1], path, `"groups":\[\],"complete":false,"detail":"a proxy does not show`)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -36,10 +37,11 @@ func SmallestRights(topic string) []Right {
 	}
 }
 
-// WithoutGet translates rights to access control 1.0, in which Sub includes Get.
+// WithoutGet translates rights to access control 1.0, in which Sub includes Get and
+// Update.
 func WithoutGet(rights []Right) (translated []Right) {
 	for _, r := range rights {
-		if r.Action == "Get" {
+		if r.Action == "Get" || r.Action == "Update" {
 			r.Action = "Sub"
 		}
 		if !slices.Contains(translated, r) {
@@ -109,7 +111,7 @@ func accounts(users map[string][]Right) string {
 		lists := make(map[string][]string)
 		for resource, actions := range byResource(rights) {
 			resourceType, name, _ := strings.Cut(resource, ":")
-			lists[resourceType] = append(lists[resourceType], name+"="+strings.ToUpper(strings.Join(actions, "|")))
+			lists[resourceType] = append(lists[resourceType], strconv.Quote(name+"="+strings.ToUpper(strings.Join(actions, "|"))))
 		}
 
 		text += fmt.Sprintf("- {accessKey: %s, secretKey: %q, admin: false, "+

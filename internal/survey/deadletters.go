@@ -1,0 +1,55 @@
+package survey
+
+import (
+	"context"
+	"slices"
+
+	"github.com/txsvc/txsvc/internal/deadletters"
+)
+
+// DeadLetters counts dead letters; deadletters.Service implements it.
+type DeadLetters interface {
+	// Count sums up the selected dead letters. When ctx ends, it answers with what it knows.
+	Count(ctx context.Context, f deadletters.Filter) (deadletters.Counts, error)
+}
+
+// countDeadLetters stores a new count. Without the database, the last count stays.
+func (s *Survey) countDeadLetters(ctx context.Context, counter DeadLetters) {
+	ctx, cancel := context.WithTimeout(ctx, Interval/2) // a silent broker must not cost the next round
+	defer cancel()
+	counts, err := counter.Count(ctx, deadletters.Filter{})
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if err != nil {
+		counts = deadletters.Counts{Groups: s.counts.Groups, Detail: "the database does not answer"}
+	}
+	s.counts = counts
+	s.isCounting = false
+}
+
+// DeadLetters returns the latest count of all dead letters. The caller must not change it.
+func (s *Survey) DeadLetters() deadletters.Counts {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return s.counts
+}
+
+// IsForeign reports whether the brokers have listed the groups of all topics, and the
+// group is not among them.
+func (s *Survey) IsForeign(group string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, view := range s.views {
+		for _, l := range view.topics {
+			if l.readAt.IsZero() || l.refusal != "" || slices.Contains(l.groups, group) {
+				return false
+			}
+		}
+	}
+
+	return s.isPlaced && len(s.unseen) == 0
+}

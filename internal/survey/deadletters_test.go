@@ -1,0 +1,49 @@
+package survey_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+
+	"github.com/txsvc/txsvc/internal/deadletters"
+	"github.com/txsvc/txsvc/internal/survey"
+)
+
+// slowCounter waits for a silent broker in each count.
+type slowCounter struct{ isDown atomic.Bool }
+
+func (c *slowCounter) Count(ctx context.Context, _ deadletters.Filter) (deadletters.Counts, error) {
+	<-ctx.Done()
+	if c.isDown.Load() {
+		return deadletters.Counts{}, errors.New("no database")
+	}
+	return deadletters.Counts{Groups: []deadletters.GroupCount{{Group: "billing", Open: 36}}}, nil
+}
+
+// An outage of the database does not end the alert about dead letters.
+func TestCountOutlastsOutage(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		counter := &slowCounter{}
+		s := c.start()
+		s.Follow([]string{"orders"}, counter)
+
+		wantCounts := func(groups int, detail string) {
+			t.Helper()
+			if got := s.DeadLetters(); len(got.Groups) != groups || got.Detail != detail {
+				t.Errorf("got %+v, want %d groups and the detail %q", got, groups, detail)
+			}
+		}
+
+		pass(0)
+		want(t, s) // the offsets do not wait for the count
+		wantCounts(0, "the dead letters have not been counted yet")
+
+		pass(survey.Interval)
+		wantCounts(1, "")
+
+		counter.isDown.Store(true)
+		pass(survey.Interval)
+		wantCounts(1, "the database does not answer")
+	})
+}

@@ -1,0 +1,17 @@
+//go:build long
+
+package manual
+
+import "testing"
+
+// TestPoisonMessageAtBothEnds is TestPoisonMessage on the oldest and the newest
+// supported RocketMQ.
+func TestPoisonMessageAtBothEnds(t *testing.T) {
+	t.Parallel()
+	for _, version := range []string{"4.9.7", "5.5.1"} {
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			followPoisonMessage(t, version)
+		})
+	}
+}
