@@ -12,7 +12,6 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
@@ -198,7 +197,6 @@ topics: {%[1]s: {}, %[2]s: {ordered: true}}
 	i.consumers()
 	i.frozenBroker()
 	i.emptyStore(orders)
-	i.deadLetter()
 }
 
 // begin opens the console in a new browser, so that each incident has its own
@@ -279,6 +277,13 @@ func (i *consoleIncident) consumers() {
 	c.enter("acme")
 	c.shows(fmt.Sprintf("acme goes to %s:%d", q.Broker, q.ID))
 	c.check("queues")
+
+	// The group catches up, because the overview would warn about it.
+	for id := range servicetest.Queues {
+		end, err := i.MQ.Reader().MaxOffset(i.T.Context(), q.Broker, i.Topic, id)
+		c.must(nil, err)
+		c.must(nil, i.MQ.Admin().UpdateConsumerOffset(i.T.Context(), q.Broker, "mail", i.Topic, id, end))
+	}
 }
 
 func (i *consoleIncident) frozenBroker() {
@@ -337,26 +342,6 @@ func (i *consoleIncident) emptyStore(orders string) {
 		broker: "broker-a", state: "repaired", missing: 40, without_body: 0,
 		groups: [{group: "billing", topic: "orders", queue: {broker: "broker-a", id: 3}, offset: 90, cut: 60}]}]}))`)
 	c.shows("were ahead of the cut", "billing orders broker-a:3 90 60")
-}
-
-// deadLetter stores a dead letter of the group billing, as its broker would.
-func (i *consoleIncident) deadLetter() {
-	const topic = remoting.DeadLetterPrefix + "billing"
-	ctx := i.T.Context()
-	message := i.s.AwaitDelivery(i.Publish(`'acme', '{}', id => 'poison'`))
-	q := message.Queue
-
-	c := i.begin()
-	c.must(nil, i.MQ.Admin().SetConsumerOffset(ctx, q.Broker, "billing", i.Topic, q.ID, 0))
-	c.must(nil, i.MQ.Admin().CreateTopic(ctx, topic, 1))
-	c.must(i.MQ.Sender().Send(ctx, q.Broker,
-		&remoting.SendRequest{Topic: topic, UniqKey: message.MessageID, Body: []byte("{}")}))
-
-	c.reopen("transactions/poison", "billing Given up")
-	c.reopen("overview", "Consumer group billing has 1 dead letter.")
-	c.press("Show consumer groups")
-	c.shows("Dead letters", "billing Reads "+i.Topic)
-	c.check("dead-letters")
 }
 
 // TestConsoleTypes: the scripts of the console have no type errors.

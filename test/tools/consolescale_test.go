@@ -62,6 +62,7 @@ func TestConsoleAtScale(t *testing.T) {
 		{"transactions?shard_key=nobody", "None among the newest"},
 		{"transactions/o-1", "no consumer group"},
 		{"queues", "keys in"},
+		{"consumers", "no consumer group"},
 		{"half-messages", "Given up"},
 		{"repairs", "None in the last 30 days"},
 	} {

@@ -1,7 +1,8 @@
 // @ts-check
 import { get, Refused } from './api.js';
 import { Chart, timeTicks, wholeTicks } from './chart.js';
-import { badge, failure, faint, h, heading, loading, notice, table, tabs, update } from './dom.js';
+import { groupTable, joined } from './consumers.js';
+import { badge, card, failure, faint, h, heading, loading, notice, table, tabs, update } from './dom.js';
 import { poll } from './poll.js';
 import { failedLately, problems } from './problems.js';
 import { when, zone } from './time.js';
@@ -9,6 +10,7 @@ import { count, counted, duration, sentence, sum } from './words.js';
 
 const every = 5000; // milliseconds between two readings
 const dayEvery = 30000; // the counts of a day and of dead letters cost more, and change slowly
+const mostGroups = 5; // consumer groups on this page, the most urgent ones first
 
 /** @type {import('./chart.js').Look[]} */
 const looks = [
@@ -50,48 +52,56 @@ export async function overview(main, left, query) {
   /** @type {Record<string, any>} */
   const known = {}; // by name: an answer, or the error in its place
   const charts = looks.map((look) => new Chart(look, left));
-  const [state, more, numbers, parts, note] = [h('div', { role: 'status' }), h('div'), h('div'), h('div'), h('div')];
+  const [state, more, numbers, groups, parts, note] = [h('div', { role: 'status' }), h('div'), h('div'), h('div'), h('div'), h('div')];
   const drawn = h('div', { class: 'charts', hidden: true }, charts.map((chart) => chart.element));
-  main.append(heading('Overview', spanTabs('overview', span)), state, more, numbers, drawn, note, h('details', { class: 'card' }, h('summary', {}, 'Dependencies'), parts));
+  main.append(heading('Overview', spanTabs('overview', span)), state, more, numbers, groups, drawn, note, h('details', { class: 'card' }, h('summary', {}, 'Dependencies'), parts));
   const answer = (/** @type {string} */ name) => (known[name] instanceof Error ? null : known[name]);
 
   const show = (/** @type {string} */ changed) => {
-    const [first, ...others] = known.ready && known.hour && known.dead ? stateOf(known.ready, answer('hour'), answer('losses')?.items ?? [], answer('dead')?.groups ?? []) : [loading('Checking the database and the brokers…')];
+    const consumers = known.groups && known.dead && joined(known.groups, known.dead);
+    const [first, ...others] = known.ready && known.hour && consumers ? stateOf(known.ready, answer('hour'), answer('losses')?.items ?? [], consumers) : [loading('Checking the database and the brokers…')];
     update(state, first);
     update(more, others.length > 0 && h('ul', { class: 'more', 'aria-label': 'Further problems' }, others));
     if (answer('ready')) update(parts, dependencies(known.ready.checks));
     const shown = answer(span);
     update(numbers, shown ? tiles(span, answer('hour'), answer('day')) : withoutCounts(known[span]));
+    update(groups, consumers?.groups.length > 0 && groupCard(consumers.groups));
     update(note, shown && footnote(shown));
     drawn.hidden = !shown;
     if (shown && changed === span) for (const chart of charts) chart.show(shown.steps);
   };
   const follow = (/** @type {string} */ name, /** @type {string} */ path, /** @type {number} */ pause) => poll(left, pause, async () => {
-    if ([403, 409].includes(known[name]?.status)) return; // the key or the proxy does not allow it
+    if (known[name]?.status === 403) return; // the key does not allow it
     known[name] = await get(path).catch((error) => error);
     if (known[name].status === 401) throw known[name];
     if (!left.aborted) show(name);
   });
   show('');
   await Promise.all([
-    follow('ready', '/readyz', every), follow('hour', '/v1/activity', every), follow('losses', '/v1/losses', every),
+    follow('ready', '/readyz', every), follow('hour', '/v1/activity', every), follow('losses', '/v1/losses', every), follow('groups', '/v1/consumer-groups', every),
     follow('day', '/v1/activity?span=day', dayEvery), follow('dead', '/v1/dead-letters', dayEvery),
   ]);
 }
 
 /**
  * Returns the sentence at the top, and a list item for each further problem.
- * @param {any} ready @param {any} hour @param {any[]} losses @param {any[]} deadLetters
+ * @param {any} ready @param {any} hour @param {any[]} losses @param {{groups: any[], unseen: string}} consumers
  */
-function stateOf(ready, hour, losses, deadLetters) {
+function stateOf(ready, hour, losses, consumers) {
   if (ready instanceof Error) return [notice('bad', [h('strong', {}, sentence(ready.message)), ' Check that a replica runs, and that you can reach it.'])];
-  const [first, ...others] = problems(ready, hour, losses, deadLetters);
+  const [first, ...others] = problems(ready, hour, losses, consumers);
+  const broadcasting = consumers.groups.filter((g) => g.state === 'broadcasting').map((g) => g.group).join(', ');
+  if (!first && broadcasting) return [notice('plain', [h('strong', {}, 'No problem is known.'), ` txsvc cannot see how far broadcasting groups are: ${broadcasting}.`])];
   if (!first) return [notice('good', [h('strong', {}, 'All is well.'), ' The database and the brokers answer', hour ? ', and no message is late.' : '.'])];
   return [
     notice(first.tone, [h('strong', {}, first.what), ` ${first.advice}`], first.link && h('a', { class: 'button', href: first.link[1] }, first.link[0])),
     ...others.map((p) => h('li', { class: p.tone }, `${p.what} `, p.link && h('a', { href: p.link[1] }, p.link[0]))),
   ];
 }
+
+/** @param {any[]} all */
+const groupCard = (all) => card('Consumer groups', groupTable(all.slice(0, mostGroups)),
+  all.length > mostGroups && h('p', {}, h('a', { href: '#/consumers' }, `Show all ${count(all.length)} groups`)));
 
 /** @param {Error | undefined} error */
 function withoutCounts(error) {

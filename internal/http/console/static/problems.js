@@ -1,15 +1,18 @@
 // @ts-check
 // Says what is wrong now, and what to do about it.
+import { deadLettersOf, isAbandoned, isBehind, late } from './consumers.js';
 import { counted, duration, sentence, sum } from './words.js';
 
 /** @typedef {{tone: 'bad' | 'warn', what: string, advice: string, link?: [text: string, address: string]}} Problem */
 
-const late = 60; // seconds after which a waiting message is a problem
 const recent = 5; // minutes in which a failure is a problem
-const day = 86400; // seconds in which a dead letter is a problem; it stays in its topic after a replay
+const day = 86400; // seconds in which even a dead letter of an abandoned group is a problem
 
 /** @type {[string, string]} */
 const waitingList = ['Show waiting messages', '#/transactions?delivery=pending'];
+
+/** @type {[string, string]} */
+const groupList = ['Show consumer groups', '#/consumers'];
 
 /**
  * @param {any} check a failed check of /readyz
@@ -44,6 +47,28 @@ function ofCheck({ name, detail }, backlog) {
   }
 }
 
+/**
+ * @param {any} g a consumer group; see joined
+ * @returns {Problem[]}
+ */
+function ofGroup(g) {
+  /** @type {Problem[]} */
+  const found = [];
+  const behind = () => `${counted(g.lag, 'message')} behind, and the oldest has waited for ${duration(g.oldest_seconds)}.`;
+  if (g.state === 'stuck') {
+    found.push({ tone: 'bad', what: `Consumer group ${g.group} is stuck. It is ${behind()}`, advice: 'Check that its consumers run, and read their log.', link: groupList });
+  }
+  if (isBehind(g)) found.push({ tone: 'warn', what: `Consumer group ${g.group} is ${behind()}`, advice: 'Check whether it catches up.', link: groupList });
+  const age = Math.max(0, (Date.now() - Date.parse(g.newest_open_at)) / 1000);
+  if (g.open > 0 && (age < day || !isAbandoned(g))) {
+    found.push({
+      tone: 'bad', what: `Consumer group ${g.group} has ${counted(g.open, 'dead letter')}. It gave the newest one up ${duration(age)} ago.`,
+      advice: 'Fix the cause, then replay.', link: ['Show dead letters', deadLettersOf(g.group)],
+    });
+  }
+  return found;
+}
+
 /** @param {any} hour the answer of /v1/activity, or null @returns {number} */
 export const failedLately = (hour) => (hour?.steps ?? []).slice(-recent).reduce((/** @type {number} */ all, /** @type {any} */ step) => all + sum(step.failed), 0);
 
@@ -52,10 +77,10 @@ export const failedLately = (hour) => (hour?.steps ?? []).slice(-recent).reduce(
  * @param {any} ready the answer of /readyz
  * @param {any} hour the answer of /v1/activity, or null
  * @param {any[]} losses
- * @param {any[]} deadLetters the groups of /v1/dead-letters
+ * @param {{groups: any[], unseen: string}} consumers see joined
  * @returns {Problem[]}
  */
-export function problems(ready, hour, losses, deadLetters) {
+export function problems(ready, hour, losses, consumers) {
   const found = ready.checks.filter((/** @type {any} */ c) => !c.ok).map((/** @type {any} */ c) => ofCheck(c, hour?.backlog));
   const urgent = found.filter((/** @type {Problem} */ p) => p.tone === 'bad').length;
   found.sort((/** @type {Problem} */ a, /** @type {Problem} */ b) => Number(b.tone === 'bad') - Number(a.tone === 'bad'));
@@ -67,17 +92,13 @@ export function problems(ready, hour, losses, deadLetters) {
   if (backlog?.oldest_seconds > late && !backlog.parked) { // otherwise the oldest one may be a parked one
     found.push({ tone: 'warn', what: `A message has waited for ${duration(backlog.oldest_seconds)}.`, advice: 'The list gives the reason.', link: waitingList });
   }
-  for (const { group, count, newest_at: newestAt } of deadLetters) {
-    const age = Math.max(0, (Date.now() - Date.parse(newestAt)) / 1000);
-    if (age > day) continue;
-    found.push({
-      tone: 'warn', what: `Consumer group ${group} has ${counted(count, 'dead letter')}. It gave the newest one up ${duration(age)} ago.`,
-      advice: 'Fix the consumer, and replay them as docs/consumers.md describes.', link: ['Show consumer groups', '#/queues'],
-    });
-  }
+  found.push(...consumers.groups.flatMap(ofGroup));
   const failed = failedLately(hour);
   if (failed) {
     found.push({ tone: 'warn', what: `${counted(failed, 'request')} failed in the last ${recent} minutes.`, advice: 'Look at the reasons.', link: ['Show reasons', '#/overview/failed'] });
+  }
+  if (consumers.unseen) {
+    found.push({ tone: 'warn', what: `txsvc cannot see whether consumers keep up: ${consumers.unseen}.`, advice: '', link: groupList });
   }
   return found;
 }

@@ -8,31 +8,12 @@ import { count, counted, queueName, sentence } from './words.js';
 const every = 10000; // milliseconds between two readings of a topic
 
 /**
- * The queues of each topic, with their shares of the keys, and the lag and the dead letters of the consumer groups.
+ * The queues of each topic, with their shares of the keys, and the lag of the consumer groups.
  * @param {HTMLElement} main @param {AbortSignal} left
  */
 export async function queues(main, left) {
   const [kinds, topics] = await Promise.all(['/v1/kinds', '/v1/topics'].map(async (path) => (await get(path)).items.map((/** @type {any} */ item) => item.name)));
-  main.append(heading('Queues'), preview(kinds, topics), deadLetters(left), ...topics.map((/** @type {string} */ name) => topic(name, left)));
-}
-
-/**
- * The groups that have given messages up. The element is empty if there are none.
- * @param {AbortSignal} left
- */
-function deadLetters(left) {
-  const place = h('div');
-  void poll(left, every, async () => {
-    const { groups: all, detail } = await get('/v1/dead-letters').catch((error) => ({ groups: [], detail: error.message }));
-    update(place,
-      all.length > 0 && card('Dead letters',
-        table('Dead letters of consumer groups', ['Consumer group', 'Dead letters#'],
-          all.map((/** @type {any} */ g) => [
-            [g.group, h('span', { class: 'why' }, `Reads ${g.topics.join(', ')}. The newest is from `, when(g.newest_at), '.')], count(g.count)]), 'grid'),
-        faint('These groups have given messages up. A replayed message stays in the count until the broker deletes it by age.')),
-      detail && faint(`The dead letters are not fully known: ${detail}.`));
-  });
-  return place;
+  main.append(heading('Queues'), preview(kinds, topics), ...topics.map((/** @type {string} */ name) => topic(name, left)));
 }
 
 /**

@@ -1,5 +1,7 @@
 // @ts-check
 import { get, key, Refused, setKey } from './api.js';
+import { consumers } from './consumers.js';
+import { deadLetters } from './deadletters.js';
 import { failure, faint, field, h, loading, say } from './dom.js';
 import { errors } from './errors.js';
 import { halves } from './halves.js';
@@ -14,7 +16,7 @@ import { transactions } from './transactions.js';
 /** @type {[path: string, title: string, page: Page, below?: Page][]} */
 const pages = [
   ['overview', 'Overview', overview, errors], ['transactions', 'Transactions', transactions, transaction], ['queues', 'Queues', queues],
-  ['half-messages', 'Half messages', halves], ['repairs', 'Repairs', repairs],
+  ['consumers', 'Consumers', consumers, deadLetters], ['half-messages', 'Half messages', halves], ['repairs', 'Repairs', repairs],
 ];
 
 const main = /** @type {HTMLElement} */ (document.getElementById('main'));

@@ -1,5 +1,6 @@
 // @ts-check
 import { get, post, Refused, text } from './api.js';
+import { listDeadLetters, only, replayButton } from './deadletters.js';
 import { badge, card, confirmWithReason, failure, faint, h, heading, loading, notice, say, table, update } from './dom.js';
 import { member } from './json.js';
 import { when } from './time.js';
@@ -43,22 +44,43 @@ export async function find(id, tenant) {
 /**
  * One transaction: what became of it and why, who has consumed its message, and the actions that it allows.
  * @param {HTMLElement} main @param {AbortSignal} left @param {URLSearchParams} query @param {string} id
+ * @param {HTMLElement} [progress] of a replay; it outlasts a refresh of the page
  */
-export async function transaction(main, left, query, id) {
+export async function transaction(main, left, query, id, progress = h('div')) {
   const { path, t, source } = await find(id, query.get('tenant'));
   const stored = [t.payload_base64 ? otherPayload(t.payload_base64) : ['Payload', member(source, 'payload')], ['Properties', member(source, 'properties')], ['Result', member(source, 'result')]];
   const tone = t.error?.code === 'undeliverable' ? 'bad' : t.state === 'rolled_back' ? 'plain' : 'warn';
+  const refresh = () => transaction(main, left, query, id, progress);
+  const [buttons, givenUp] = [h('div', { class: 'buttons' }, actions(t, path, refresh)), h('div')];
+  const dead = deadLettersOf(t);
+  void dead.then((all) => {
+    const open = all.filter((m) => !m.replayed_at);
+    if (open.length === 0) return;
+    // The broker still has the message, so Redeliver would send nothing.
+    update(buttons, open.map((m) => replayButton(`Replay to ${m.group}…`, only(m), progress, left, refresh, 'primary')));
+    update(givenUp, notice('bad', open.flatMap((m) => [h('strong', {}, `Group ${m.group} has given this message up`), ` after ${count(m.tries)} ${m.tries === 1 ? 'try' : 'tries'}, at `, when(m.dead_at), '. '])));
+  });
   main.replaceChildren(
-    heading(h('span', { class: 'id' }, t.id), status(t), h('div', { class: 'buttons' }, actions(t, path, () => transaction(main, left, query, id)))),
-    t.error ? notice(tone, reason(t.error)) : '',
+    heading(h('span', { class: 'id' }, t.id), status(t), buttons),
+    t.error ? notice(tone, reason(t.error)) : '', givenUp, progress,
     h('div', { class: 'columns' },
       h('div', {},
-        t.state === 'committed' && t.message_id && consumers(path),
+        t.state === 'committed' && t.message_id && consumers(path, dead),
         card('What happened', timeline(t)),
         t.messages?.length > 0 && card('Messages', table('Messages of this transaction', ['Id', 'Status', 'Topic', 'Tag', 'Queue'], t.messages.map((/** @type {any} */ m) => [
           linkTo(m.id, t.tenant), [status(m), m.error && h('span', { class: 'why' }, reason(m.error))], m.topic, m.tag, queueName(m.queue)]))),
         stored.map(([name, json]) => json && card(String(name), h('pre', { tabindex: 0 }, json)))),
       card('Details', facts(t))));
+}
+
+/**
+ * Returns the newest dead letter that each group has of a transaction's message. The card of consumers says if they cannot be read.
+ * @param {any} t @returns {Promise<any[]>}
+ */
+async function deadLettersOf(t) {
+  if (t.delivery !== 'delivered' || !t.message_id) return [];
+  const { items } = await listDeadLetters({ message_id: t.message_id, topic: t.topic, state: 'all' }).catch(() => ({ items: [] }));
+  return [...new Map(items.map((/** @type {any} */ m) => [m.group, m])).values()];
 }
 
 /**
@@ -107,20 +129,22 @@ function actions(t, path, refresh) {
 
 /**
  * The consumer groups of the message's topic. The page does not wait for them, because the broker may be slow.
- * @param {string} path
+ * @param {string} path @param {Promise<any[]>} deadLetters
  */
-function consumers(path) {
+function consumers(path, deadLetters) {
   const place = h('div', {}, loading('Asking the broker…'));
-  /** @param {any} group */
-  const passed = (group) => {
+  /** @param {any} group @param {any} dead its dead letter, if it has one */
+  const passed = (group, dead) => {
     const why = (/** @type {string} */ text) => h('span', { class: 'why' }, sentence(text));
-    if (group.gave_up) return [badge('bad', 'Given up'), why(`the message is a dead letter in %DLQ%${group.group}, and stays there after a replay`)];
+    if (dead?.replayed_at) return [badge('info', 'Replayed'), h('span', { class: 'why' }, 'The group had given the message up. It was replayed at ', when(dead.replayed_at), '.')];
+    if (dead || group.gave_up) return [badge('bad', 'Given up'), why(`the message is a dead letter in %DLQ%${group.group}`)];
     if (group.passed === null) return [badge('plain', 'Unknown'), group.detail && why(group.detail)];
     if (!group.passed) return badge('warn', 'Not yet');
     return [badge('good', 'Passed'), group.gave_up === null && why('its dead letters cannot be read')];
   };
-  get(`${path}/consumers`).then(({ groups, complete, detail, offset, queue }) => update(place,
-    groups.length > 0 && table('Consumer groups', ['Group', 'Message', 'Offset#'], groups.map((/** @type {any} */ g) => [g.group, passed(g), g.offset === null ? '–' : count(g.offset)]), 'grid'),
+  Promise.all([get(`${path}/consumers`), deadLetters]).then(([{ groups, complete, detail, offset, queue }, dead]) => update(place,
+    groups.length > 0 && table('Consumer groups', ['Group', 'Message', 'Offset#'], groups.map((/** @type {any} */ g) => [
+      g.group, passed(g, dead.find((m) => m.group === g.group)), g.offset === null ? '–' : count(g.offset)]), 'grid'),
     detail && faint(sentence(detail)),
     complete && groups.length === 0 && faint('The topic has no consumer group.'),
     groups.length > 0 && offset !== null && faint(`The message has offset ${count(offset)} in ${queueName(queue)}. A group that has passed it has consumed or skipped it, or will retry it.`),
