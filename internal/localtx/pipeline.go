@@ -149,7 +149,7 @@ func (r *run) queueBody(queries *pgx.Batch) error {
 			queries.Queue(s.SQL, s.Args...)
 		}
 
-		row, err := r.insert(1)
+		row, err := r.insert(nil)
 		if err != nil {
 			return err
 		}
@@ -164,12 +164,12 @@ func (r *run) queueBody(queries *pgx.Batch) error {
 		queries.Queue(s.SQL, s.Args...)
 	}
 
-	row, err := r.insert(r.task.Last.First())
+	row, err := r.insert(own[last].Args)
 	if err != nil {
 		return err
 	}
 	sql := r.task.Last.Into(row.Text, r.task.MaxResultSize, r.attempt.Kind.Body == txn.BodyResult)
-	queries.Queue(sql, append(own[last].Args, row.Args...)...)
+	queries.Queue(sql, row.Args...)
 
 	return nil
 }

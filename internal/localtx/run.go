@@ -194,13 +194,13 @@ func (r *run) prepareRow(result json.RawMessage) {
 }
 
 // insert decides whether the row is tracked, and returns the SQL and the
-// arguments that insert it. Its parameters are numbered from first.
-func (r *run) insert(first int) (rows.Insert, error) {
+// arguments that insert it. See rows.InsertOf for own.
+func (r *run) insert(own []any) (rows.Insert, error) {
 	wantsLease := r.attempt.Via != txn.ViaOutbox || r.attempt.WantsLease
 	trackable := !r.attempt.Kind.Ordered && wantsLease
 	r.tracked = trackable && r.runner.tracked.Track(r.attempt.CreatedAt, r.attempt.Request.ID)
 
-	return rows.InsertOf(r.attempt, first, r.tracked, r.firstLease())
+	return rows.InsertOf(r.attempt, own, r.tracked, r.firstLease())
 }
 
 // firstLease returns how long the request's own lease on the new row lasts. It

@@ -139,7 +139,7 @@ func (r *run) finish(ctx context.Context, result json.RawMessage) error {
 			return err
 		}
 	} else {
-		row, err := r.insert(1)
+		row, err := r.insert(nil)
 		if err != nil {
 			return err
 		}

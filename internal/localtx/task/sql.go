@@ -104,7 +104,6 @@ func within(q sqltext.Query, name string) string {
 type Last struct {
 	with    string // the WITH clause that wraps the statement
 	changes bool   // the statement changes data
-	args    int    // number of the statement's own arguments
 
 	texts sync.Map // results of Alone and Into, by lastForm
 }
@@ -121,12 +120,8 @@ func lastOf(s sqltext.Statement) *Last {
 	if !ok {
 		return nil
 	}
-	return &Last{with: within(q, "txsvc_last"), changes: q.Changes, args: len(s.Args)}
+	return &Last{with: within(q, "txsvc_last"), changes: q.Changes}
 }
-
-// First returns the number of the first SQL parameter that the row's insert may
-// use. The statement's own parameters come before it.
-func (l *Last) First() int { return l.args + 1 }
 
 // Alone returns SQL that runs the statement and selects its result, without
 // inserting the transaction's row. The SQL fails if the result has more than limit

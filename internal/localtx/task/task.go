@@ -12,6 +12,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"
+	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -185,7 +186,7 @@ func (p SQL) bind(in Input) []Statement {
 }
 
 func (t Template) bind(in Input) Statement {
-	s := Statement{SQL: t.Text, CheckQuery: t.CheckQuery, Args: make([]any, len(t.Args), len(t.Args)+20)}
+	s := Statement{SQL: t.Text, CheckQuery: t.CheckQuery, Args: make([]any, len(t.Args), len(t.Args)+rows.UsualArgs)}
 	for i, name := range t.Args {
 		switch name {
 		case "id":

@@ -1,12 +1,14 @@
 package rows
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/txsvc/txsvc/internal/postgres/stmt"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -52,16 +54,20 @@ func (s shape) hasTagParameter() bool { return s.standsAlone() || s.extras }
 
 var textsByShape sync.Map // caches the *Text of each shape
 
-// InsertOf returns the Insert of an attempt. first is the number of its first
-// SQL parameter. A row that is not tracked gets the lease. Each parameter slows
-// every transaction down, so the Insert leaves out unused columns.
+// UsualArgs is room for the arguments of most Inserts.
+const UsualArgs = 17
+
+// InsertOf returns the Insert of an attempt. Its arguments are appended to own, the
+// arguments of the kind's statement that it becomes a part of. A row that is not
+// tracked gets the lease. Each parameter slows every transaction down, so the Insert
+// leaves out unused columns.
 //
-// Within a kind's own statement, the values that all its rows share are literals. With
-// first = 1 they are parameters, so that a session prepares the row's own statement once
+// Within a kind's own statement, the values that all its rows share are literals. Without
+// own arguments they are parameters, so that a session prepares the row's own statement once
 // for all kinds.
-func InsertOf(a *txn.Attempt, first int, tracked bool, lease time.Duration) (Insert, error) {
+func InsertOf(a *txn.Attempt, own []any, tracked bool, lease time.Duration) (Insert, error) {
 	s := shape{
-		first:   first,
+		first:   len(own) + 1,
 		tracked: tracked,
 		outbox:  a.Via == txn.ViaOutbox,
 		ordered: a.Kind.Ordered,
@@ -70,9 +76,14 @@ func InsertOf(a *txn.Attempt, first int, tracked bool, lease time.Duration) (Ins
 	r := &a.Request
 	s.extras = len(r.Keys) > 0 || len(r.Properties) > 0 || r.Traceparent != "" || r.Tag != a.Kind.Tag
 
-	args := append(make([]any, 0, 22),
-		r.ID, r.ShardKey, a.Route.Queue.Broker, a.Route.Queue.ID, SelectorText(a.Route), a.Route.Reason, a.Half.UniqKey,
-		a.Half.CommitLogOffset, a.Half.QueueOffset, bodyOf(a), Stamp(a.CreatedAt), []byte(a.Fingerprint))
+	// pgx converts the types int and time.Time first, which costs an allocation.
+	queue := a.Route.Queue
+	createdAt := pgtype.Timestamptz{Time: Stamp(a.CreatedAt), Valid: true}
+	args := append(slices.Grow(own, UsualArgs), r.ID, r.ShardKey, queue.Broker, int64(queue.ID),
+		SelectorText(a.Route), a.Route.Reason, a.Half.UniqKey, bodyOf(a), createdAt, []byte(a.Fingerprint))
+	if !s.outbox {
+		args = append(args, a.Half.CommitLogOffset, a.Half.QueueOffset)
+	}
 	if s.standsAlone() {
 		args = append(args, a.Kind.Name, a.Kind.Path, a.Kind.Topic)
 	} else {
@@ -130,13 +141,19 @@ func (s shape) text() *Text {
 		{"selector", "text"},
 		{"reason", "text"},
 		{"uniq_key", "text"},
-		{"commit_log_offset", "bigint"},
-		{"queue_offset", "bigint"},
 		{"body", "bytea"},
 		{"created_at", "timestamptz"},
 		{"fingerprint", "bytea"},
 	} {
 		param(c[0], c[1])
+	}
+
+	for _, column := range []string{"commit_log_offset", "queue_offset"} {
+		if s.outbox {
+			add(column, strconv.Itoa(txn.NoHalf))
+		} else {
+			param(column, "bigint")
+		}
 	}
 
 	if s.standsAlone() {

@@ -68,7 +68,7 @@ func TestKindsShareTheInsert(t *testing.T) {
 
 	texts := make(map[string]bool)
 	for _, kind := range []string{"a", "b", "c"} {
-		insert, err := rows.InsertOf(pgtest.Attempt(kind, "id", `{}`), 1, true, 0)
+		insert, err := rows.InsertOf(pgtest.Attempt(kind, "id", `{}`), nil, true, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
