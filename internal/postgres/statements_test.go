@@ -28,13 +28,13 @@ var built = []string{
 	// Timeouts.
 	"localtx.lockKeysBefore", "localtx.timeoutSetting", "localtx.lockTimeout", "rows.putFence",
 	// The settings of a session.
-	"localtx.begin", "residue.inspect", "residue.rollbackPooled", "residue.clean",
+	"localtx.begin", "residue.inspect", "residue.rollbackPooled", "residue.clean", "localtx.replaceLastCommit",
 	"localtx.queueCheckedBegin", "localtx.parentText", "residue.Save", "sessions.setLocalPath",
 }
 
 var (
 	statementStart = regexp.MustCompile(
-		`^\s*(SELECT|WITH|INSERT|UPDATE|DELETE|SET|BEGIN|LOCK|VACUUM|LISTEN|UNLISTEN|NOTIFY|RESET|CLOSE|DISCARD)\s`)
+		`^\s*(SELECT|WITH|INSERT|UPDATE|DELETE|SET|BEGIN|LOCK|VACUUM|LISTEN|UNLISTEN|NOTIFY|RESET|CLOSE|DISCARD|COMMIT AND)\s`)
 	sqlWord    = regexp.MustCompile(`\b(SELECT|FROM|WHERE|RETURNING|ORDER BY|VALUES|AND|OR)\s|\(\w+\) AS `)
 	comment    = regexp.MustCompile(`(--|//) .*`)
 	formatVerb = regexp.MustCompile(`\B%(\[\d\])?[sdvq]`)
