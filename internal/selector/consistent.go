@@ -1,8 +1,6 @@
 package selector
 
 import (
-	"fmt"
-
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -29,7 +27,7 @@ func (c *consistent) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route
 	}
 
 	i := highestScore(c.seeds.get(queues, seedsOf), fnv1a64(in.ShardKey))
-	reason := fmt.Sprintf("rendezvous(shard_key) of %d = %d", n, i)
+	reason := explain("rendezvous(shard_key) of ", n, " = ", i)
 
 	return txn.Route{Queue: queues[i], Selector: TypeConsistent, Reason: reason}, nil
 }

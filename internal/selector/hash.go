@@ -2,7 +2,6 @@ package selector
 
 import (
 	"cmp"
-	"fmt"
 	"hash/fnv"
 	"slices"
 	"strconv"
@@ -24,9 +23,15 @@ func (h *hash) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route, erro
 	}
 
 	i := int(fnv1a64(in.ShardKey) % uint64(n))
-	reason := fmt.Sprintf("fnv1a64(shard_key) mod %d = %d", n, i)
+	reason := explain("fnv1a64(shard_key) mod ", n, " = ", i)
 
 	return txn.Route{Queue: queues[i], Selector: TypeHash, Reason: reason}, nil
+}
+
+// explain returns the reason of a route that picks queue i of n. Each message needs
+// one, and fmt.Sprintf would cost more than the choice itself.
+func explain(formula string, n int, equals string, i int) string {
+	return formula + strconv.Itoa(n) + equals + strconv.Itoa(i)
 }
 
 func fnv1a64(s string) uint64 {
@@ -75,7 +80,7 @@ func (h *javaHash) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route, 
 	}
 
 	i := javaIndex(code, n)
-	reason := fmt.Sprintf("abs(hashCode(shard_key) mod %d) = %d", n, i)
+	reason := explain("abs(hashCode(shard_key) mod ", n, ") = ", i)
 
 	return txn.Route{Queue: queues[i], Selector: TypeJavaHash, Reason: reason}, nil
 }

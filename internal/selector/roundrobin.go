@@ -1,7 +1,6 @@
 package selector
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 
@@ -30,7 +29,7 @@ func (r *roundRobin) Select(queues []txn.Queue, _ txn.SelectorInput) (txn.Route,
 	}
 
 	i := int(r.next.Add(1) % uint64(n))
-	reason := fmt.Sprintf("counter mod %d = %d", n, i)
+	reason := explain("counter mod ", n, " = ", i)
 
 	return txn.Route{Queue: queues[i], Selector: TypeRoundRobin, Reason: reason}, nil
 }

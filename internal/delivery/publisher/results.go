@@ -2,6 +2,7 @@ package publisher
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/worker"
@@ -12,10 +13,10 @@ import (
 
 // storeResults tries once to store what has become of the batches' messages.
 func (pub *Publisher) storeResults(ctx context.Context, batches ...*batch) error {
-	var topics []string
-	var visible []txn.Publication
-	var moved []txn.Moved
-	for _, b := range batches {
+	// A backlog has one large batch, which is not copied.
+	first := batches[0]
+	topics, visible, moved := []string{first.topic()}, slices.Clip(first.visible), slices.Clip(first.moved)
+	for _, b := range batches[1:] {
 		topics = append(topics, b.topic())
 		visible = append(visible, b.visible...)
 		moved = append(moved, b.moved...)

@@ -12,8 +12,8 @@ import (
 // batch has messages of one topic that were taken together, and their outcomes.
 // Those that are neither visible nor moved stay in place.
 type batch struct {
-	taken       []txn.Publication
-	began       time.Time // before they were taken
+	taken       []txn.Publication // after send, only its length and its topic hold
+	began       time.Time         // before they were taken
 	writeBefore time.Time
 
 	visible  []txn.Publication
@@ -46,7 +46,7 @@ func (pub *Publisher) send(ctx context.Context, b *batch) {
 		outcomes = pub.courier.Send(ctx, claims)
 	}
 
-	b.visible = make([]txn.Publication, 0, len(outcomes))
+	b.visible = b.taken[:0] // claimed has the order of b.taken, so no unread message is overwritten
 	for i, o := range outcomes {
 		switch p := claimed[i]; o.Result {
 		case courier.Sent:
@@ -79,6 +79,7 @@ func (pub *Publisher) chooseSendable(b *batch) (claims []txn.Claim, claimed []*t
 		lagging = pub.courier.LaggingBrokers()
 	}
 
+	isOpen := make(map[string]bool) // by broker; one yes holds for the whole batch
 	for i := range b.taken {
 		p := &b.taken[i]
 		queue := p.Route.Queue
@@ -87,9 +88,12 @@ func (pub *Publisher) chooseSendable(b *batch) (claims []txn.Claim, claimed []*t
 		held := p.Ordered && !pub.holds.InOrder(group, b.began)
 		changesQueue := follows && earlier != queue
 		keepsOrder := !p.Behind && !held && !changesQueue
-		isOpen := pub.availability.Accepts(group) && !slices.Contains(lagging, queue.Broker)
 
-		if !keepsOrder || p.Refused != "" || !isOpen {
+		if !isOpen[queue.Broker] {
+			isOpen[queue.Broker] = pub.availability.Accepts(group) && !slices.Contains(lagging, queue.Broker)
+		}
+
+		if !keepsOrder || p.Refused != "" || !isOpen[queue.Broker] {
 			queue = txn.Queue{}
 			b.moved = append(b.moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
 		} else {
