@@ -485,16 +485,17 @@ BEGIN
         END IF;
     END IF;
 
-    IF length(body) > 4000000 OR getdatabaseencoding() <> ''UTF8''
+    IF length(body) > 4000000 OR NOT txsvc.is_utf8()
             OR octet_length(parent) > 319 OR parent LIKE ANY (E''!007B!0025!005Cx01!0025,!0025!005Cx02!0025}'') THEN
         PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg, id) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
             PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
 
     IF proxied THEN
+        unused := txsvc.check_id(id); -- the proxy''s rules would blame another field
         BEGIN
             unused := txsvc.check_proxied(shard_key, tag, keys, properties,
                 concat(owner || ''/'', coalesce(id, repeat(''0'', 32))), parent);
@@ -689,13 +690,17 @@ BEGIN
     RETURN true;
 END ';
 
-CREATE OR REPLACE FUNCTION txsvc.cancel_setting(message text)
- RETURNS text
- LANGUAGE sql
- STABLE
+CREATE OR REPLACE FUNCTION txsvc.check_id(id text)
+ RETURNS void
+ LANGUAGE plpgsql
+ IMMUTABLE STRICT
 AS '
-    SELECT ''txsvc.cancelled_'' || (hashtextextended(message COLLATE "C", 0) & 63)::text
-';
+BEGIN
+    IF octet_length(id) > 255 OR id IN ('''', ''.'', ''..'') OR id ~ ''[^!-~]'' THEN
+        RAISE EXCEPTION ''txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..''
+            USING ERRCODE = ''TX027'';
+    END IF;
+END ';
 
 CALL txsvc.run_escaped('
 CREATE OR REPLACE FUNCTION txsvc.check_message(shard_key text, body bytea, tag text, keys text[], properties jsonb, selector_arg jsonb, id text, parent text)
@@ -773,10 +778,7 @@ BEGIN
     END IF;
 
     IF id IS NOT NULL THEN
-        IF octet_length(id) > 255 OR id IN ('''', ''.'', ''..'') OR id ~ ''[^!0021-~]'' THEN
-            RAISE EXCEPTION ''txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..''
-                USING ERRCODE = ''TX027'';
-        END IF;
+        PERFORM txsvc.check_id(id);
     END IF;
 
     IF parent IS NOT NULL THEN
@@ -882,12 +884,16 @@ END $function$;
 ');
 
 CALL txsvc.run_escaped('
-CREATE OR REPLACE FUNCTION txsvc.claim_id(call text, caller name, owner text, id text, message text)
+CREATE OR REPLACE FUNCTION txsvc.claim_id(call text, caller name, owner text, id text)
  RETURNS void
  LANGUAGE plpgsql
 AS $function$
 #variable_conflict use_variable
+DECLARE
+    message text := concat(owner || ''/'', id);
 BEGIN
+    PERFORM txsvc.check_id(id);
+
     -- A tenant''s ids begin with its name and a slash, so no other id may begin in this way.
     IF owner IS NULL AND id LIKE ''!0025/!0025'' THEN
         IF EXISTS (SELECT FROM txsvc.tenants t WHERE t.name = split_part(id, ''/'', 1)) THEN
@@ -1090,15 +1096,14 @@ CREATE OR REPLACE FUNCTION txsvc.grant_publish(publisher name, topics text[])
 AS 'SELECT txsvc.grant_publish($1, NULL, $2)';
 
 CALL txsvc.run_escaped('
-CREATE OR REPLACE FUNCTION txsvc.has_plain_fields(tag text, keys text[], properties jsonb, selector_arg jsonb, id text)
+CREATE OR REPLACE FUNCTION txsvc.has_plain_fields(tag text, keys text[], properties jsonb, selector_arg jsonb)
  RETURNS boolean
  LANGUAGE sql
  STABLE
 AS $function$
     SELECT (selector_arg IS NOT NULL
-        OR octet_length(tag) > 127 OR octet_length(id) > 255 OR octet_length(array_to_string(keys, '''')) > 1000
-        OR id = ANY (''!007B"",.,..}'') OR '''' = ANY (keys)
-        OR concat(tag, id, array_to_string(keys, '''', '' '')) ~ ''[^!0021-)+-!007B}~]'' -- a null key becomes a space
+        OR octet_length(tag) > 127 OR octet_length(array_to_string(keys, '''')) > 1000 OR '''' = ANY (keys)
+        OR concat(tag, array_to_string(keys, '''', '' '')) ~ ''[^!0021-)+-!007B}~]'' -- a null key becomes a space
         OR jsonb_typeof(properties) <> ''object'' OR pg_column_size(properties #> ''!007B}'') > 10000
         OR properties @!003F E''strict $.keyvalue() !003F (@.key == "traceparent" || @.value.type() !0021= "string"
             || !0021(@.key like_regex "^[^_!005Cx01!005Cx02]*[a-z][^!005Cx01!005Cx02]*$" && @.value like_regex "^[^!005Cx01!005Cx02]+$"))''
@@ -1189,7 +1194,7 @@ AS $function$
         AND ('''' <> ANY (ARRAY[current_setting(''txsvc.tenant'', true), current_setting(''txsvc.parent'', true),
             current_setting(''txsvc.key_topics'', true)])) IS NOT TRUE
         AND current_setting(''transaction_read_only'') = ''off''
-        AND getdatabaseencoding() = ''UTF8''
+        AND txsvc.is_utf8()
 $function$;
 ');
 
@@ -1204,21 +1209,29 @@ AS '
 DECLARE
     -- Without the setting, the tenant depends on the role''s bindings.
     tenants text[] := nullif(current_setting(''txsvc.tenant'', true), '''') || ARRAY(SELECT p.tenant FROM txsvc.publishers p);
+    message text;
 BEGIN
     IF id IS NULL OR current_setting(''transaction_read_only'') = ''on'' THEN
         RETURN false;
     END IF;
 
-    PERFORM FROM txsvc.transactions t
+    SELECT t.id INTO message FROM txsvc.transactions t
         WHERE t.id = ANY (ARRAY(SELECT concat(owner || ''/'', id) FROM unnest(tenants) AS owner))
             AND t.id = concat(t.tenant || ''/'', id) AND t.kind = ''txsvc.publish'' AND t.topic || '''' = topic
             AND txsvc.is_own_message(caller, t.tenant, t.topic)
             -- An abandoned row leaves its id free, and so does a cancel in this transaction.
             AND NOT t.abandoned AND (t.cancelled_in = pg_current_xact_id_if_assigned()) IS NOT TRUE
-            AND coalesce(current_setting(txsvc.cancel_setting(t.id), true), '''') = ''''
         FOR KEY SHARE OF t;
-    RETURN FOUND;
+
+    -- With a marker, the caller raises an error, and its rollback restores the marker.
+    RETURN CASE WHEN FOUND THEN NOT txsvc.swap_cancel_marker(message, false) ELSE false END;
 END ';
+
+CREATE OR REPLACE FUNCTION txsvc.is_utf8()
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+RETURN (getdatabaseencoding() = 'UTF8'::name);
 
 CREATE OR REPLACE FUNCTION txsvc.key_lock(seed bigint, shard_key text)
  RETURNS bigint
@@ -1294,15 +1307,15 @@ CREATE OR REPLACE FUNCTION txsvc.message_id(origin bytea, seq bigint, utc timest
  IMMUTABLE
 RETURN upper((encode(OVERLAY(OVERLAY(int8send(seq) PLACING oidsend((((date_part('epoch'::text, (utc - date_trunc('month'::text, utc))) * (1000)::double precision))::bigint)::oid) FROM 7 FOR 0) PLACING origin FROM 1 FOR 2), 'hex'::text) COLLATE "C"));
 
-CALL txsvc.run_escaped('
-CREATE OR REPLACE FUNCTION txsvc.needs_claim(id text, message text)
+CREATE OR REPLACE FUNCTION txsvc.needs_claim(id text)
  RETURNS boolean
  LANGUAGE sql
  STABLE
-AS $function$
-    SELECT id LIKE ''!0025/!0025'' OR octet_length(id) = 32 OR current_setting(txsvc.cancel_setting(message), true) <> ''''
-$function$;
-');
+AS '
+    SELECT id !~ ''^[0-~][!-.0-~]*$'' -- it may be invalid, or have a slash
+        OR octet_length(id) > 255 OR octet_length(id) = 32
+        OR current_setting(''txsvc.has_markers'', true) = ''on''
+';
 
 CREATE OR REPLACE FUNCTION txsvc.pending_since(since timestamp with time zone, in_order boolean[] DEFAULT '{f,t}'::boolean[], parked boolean DEFAULT true)
  RETURNS SETOF txsvc.transactions
@@ -1372,6 +1385,8 @@ DECLARE
     seq      bigint;
     made     text; -- the generated id
     message  text; -- the id with its tenant, if it differs from made
+    content  bytea;
+    reused   boolean;
     unused   text; -- an assignment costs less than PERFORM
 BEGIN
     SELECT t.ordered, t.asleep, t.key_seed, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
@@ -1383,8 +1398,8 @@ BEGIN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
         parent := nullif(current_setting(''txsvc.parent'', true), '''');
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg, id) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
             PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
         END IF;
     END IF;
@@ -1394,9 +1409,9 @@ BEGIN
     END IF;
 
     IF id IS NOT NULL THEN
-        message := concat(owner || ''/'', id);
-        IF txsvc.needs_claim(id, message) THEN
-            PERFORM txsvc.claim_id(''txsvc.publish'', caller, owner, id, message);
+        message := id;
+        IF txsvc.needs_claim(id) THEN
+            PERFORM txsvc.claim_id(''txsvc.publish'', caller, owner, id);
         END IF;
     END IF;
 
@@ -1406,16 +1421,34 @@ BEGIN
     END IF;
     seq := nextval(''txsvc.seq'');
     made := txsvc.message_id(origin, seq, at AT TIME ZONE ''UTC'');
+    IF owner IS NOT NULL THEN
+        message := owner || ''/'' || coalesce(id, made);
+    END IF;
 
     -- A chosen id needs a reservation. A retry finds its own, and publishes nothing.
     -- It has no generated id if its topic is gone.
     IF id IS NOT NULL THEN
-        IF NOT txsvc.reserve(message, coalesce(made, ''''), owner, topic, shard_key, tag, keys, properties,
-                txsvc.fingerprint(jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg), body), at) THEN
-            RETURN id;
-        END IF;
-    ELSIF owner IS NOT NULL THEN
-        message := owner || ''/'' || made;
+        content := txsvc.fingerprint(jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg), body);
+        LOOP
+            INSERT INTO txsvc.transactions (
+                    id, kind, state, delivery, tenant, topic, shard_key,
+                    tag, keys, properties, fingerprint,
+                    broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
+                    created_at, decided_at, outbox)
+                VALUES (
+                    message, ''txsvc.publish'', ''committed'', ''pending'', owner, topic, shard_key,
+                    coalesce(tag, ''''), keys, properties, content,
+                    '''', -1, '''', '''', coalesce(made, ''''), -1, -1,
+                    at, at, true)
+                ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
+            EXIT WHEN FOUND;
+
+            reused := txsvc.reuse_id(message, made, owner, topic, shard_key, tag, keys, properties, content, at);
+            EXIT WHEN reused;
+            IF NOT reused THEN
+                RETURN id;
+            END IF;
+        END LOOP;
     END IF;
 
     INSERT INTO txsvc.published (
@@ -1523,57 +1556,6 @@ BEGIN
     PERFORM txsvc.refuse_repeat(t.ctid) FROM txsvc.transactions t WHERE t.id = wanted AND NOT t.abandoned;
 END ';
 
-CREATE OR REPLACE FUNCTION txsvc.reserve(message text, uniq_key text, owner text, topic text, shard_key text, tag text, keys text[], properties jsonb, content bytea, at timestamp with time zone)
- RETURNS boolean
- LANGUAGE plpgsql
-AS '
-#variable_conflict use_column
-DECLARE
-    known record;
-BEGIN
-    -- ON CONFLICT DO UPDATE would lock the row of a repeated message until the caller
-    -- ends, and so hold up its whole topic.
-    LOOP
-        INSERT INTO txsvc.transactions (
-                id, kind, state, delivery, tenant, topic, shard_key,
-                tag, keys, properties, fingerprint,
-                broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
-                created_at, decided_at, outbox)
-            VALUES (
-                message, ''txsvc.publish'', ''committed'', ''pending'', reserve.owner, reserve.topic, reserve.shard_key,
-                coalesce(reserve.tag, ''''), reserve.keys, reserve.properties, reserve.content,
-                '''', -1, '''', '''', reserve.uniq_key, -1, -1,
-                reserve.at, reserve.at, true)
-            ON CONFLICT (id) DO NOTHING;
-        EXIT WHEN FOUND;
-
-        -- The message replaces an abandoned row, or one that this transaction has
-        -- cancelled. Half messages that the old row has fenced stay fenced.
-        UPDATE txsvc.transactions t
-            SET kind = ''txsvc.publish'', state = ''committed'', delivery = ''pending'',
-                tenant = reserve.owner, topic = reserve.topic, shard_key = reserve.shard_key,
-                tag = coalesce(reserve.tag, ''''), keys = reserve.keys, properties = reserve.properties,
-                fingerprint = reserve.content,
-                broker = '''', queue_id = -1, uniq_key = reserve.uniq_key, commit_log_offset = -1, queue_offset = -1,
-                created_at = reserve.at, decided_at = reserve.at, outbox = true,
-                abandoned = false, cancelled_in = NULL, deliver_at = NULL, requested_at = NULL,
-                parent = NULL, body = NULL, ordered = false, attempts = 0, resent_at = NULL
-            WHERE t.id = message AND (t.abandoned OR t.cancelled_in = pg_current_xact_id_if_assigned());
-        EXIT WHEN FOUND;
-
-        -- The id is taken, by this message or by another.
-        SELECT t.kind, t.fingerprint INTO known FROM txsvc.transactions t WHERE t.id = message;
-        CONTINUE WHEN NOT FOUND; -- retention has just removed the row
-        IF known.kind = ''txsvc.publish'' AND known.fingerprint = content THEN
-            RETURN false;
-        END IF;
-        RAISE EXCEPTION ''txsvc.publish: id belongs to another message or transaction already''
-            USING ERRCODE = ''TX028'';
-    END LOOP;
-
-    RETURN true;
-END ';
-
 CREATE OR REPLACE FUNCTION txsvc.restore_settings()
  RETURNS void
  LANGUAGE plpgsql
@@ -1616,6 +1598,40 @@ BEGIN
     END IF;
 END $function$;
 ');
+
+CREATE OR REPLACE FUNCTION txsvc.reuse_id(message text, uniq_key text, owner text, topic text, shard_key text, tag text, keys text[], properties jsonb, content bytea, at timestamp with time zone)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS '
+#variable_conflict use_column
+DECLARE
+    is_retry boolean;
+BEGIN
+    -- The message replaces an abandoned row, or one that this transaction has
+    -- cancelled. Half messages that the old row has fenced stay fenced.
+    UPDATE txsvc.transactions t
+        SET kind = ''txsvc.publish'', state = ''committed'', delivery = ''pending'',
+            tenant = reuse_id.owner, topic = reuse_id.topic, shard_key = reuse_id.shard_key,
+            tag = coalesce(reuse_id.tag, ''''), keys = reuse_id.keys, properties = reuse_id.properties,
+            fingerprint = reuse_id.content,
+            broker = '''', queue_id = -1, uniq_key = reuse_id.uniq_key, commit_log_offset = -1, queue_offset = -1,
+            created_at = reuse_id.at, decided_at = reuse_id.at, outbox = true,
+            abandoned = false, cancelled_in = NULL, deliver_at = NULL, requested_at = NULL,
+            parent = NULL, body = NULL, ordered = false, attempts = 0, resent_at = NULL
+        WHERE t.id = message AND (t.abandoned OR t.cancelled_in = pg_current_xact_id_if_assigned());
+    IF FOUND THEN
+        RETURN true;
+    END IF;
+
+    SELECT (t.kind = ''txsvc.publish'' AND t.fingerprint = content) IS TRUE INTO is_retry
+        FROM txsvc.transactions t WHERE t.id = message;
+    IF NOT is_retry THEN
+        RAISE EXCEPTION ''txsvc.publish: id belongs to another message or transaction already''
+            USING ERRCODE = ''TX028'';
+    END IF;
+
+    RETURN NOT is_retry;
+END ';
 
 CREATE OR REPLACE FUNCTION txsvc.revision()
  RETURNS text
@@ -1696,8 +1712,7 @@ AS $function$
 #variable_conflict use_variable
 DECLARE
     at       timestamptz := clock_timestamp();
-    -- The requested time, if it has passed. The API cannot show times before the year 1.
-    past     timestamptz := CASE WHEN deliver_at < at THEN greatest(deliver_at, ''0001-01-02Z'') END;
+    past     timestamptz; -- the requested time, if it has passed
     notifies boolean;
     origin   bytea;
     proxied  boolean;
@@ -1709,6 +1724,7 @@ DECLARE
     seq      bigint;
     message  text; -- the id with its tenant
     content  bytea;
+    reused   boolean;
     outcome  text;
 BEGIN
     SELECT t.asleep, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
@@ -1720,8 +1736,10 @@ BEGIN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
         parent := nullif(current_setting(''txsvc.parent'', true), '''');
-    ELSIF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
-        PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+        END IF;
     END IF;
 
     IF current_setting(''txsvc.traceparent'', true) <> '''' THEN
@@ -1734,39 +1752,45 @@ BEGIN
     ELSIF deliver_at > at + interval ''87673 hours'' THEN
         RAISE EXCEPTION ''txsvc.schedule: deliver_at must be at most ten years from now''
             USING ERRCODE = ''TX031'';
+    ELSIF deliver_at < at THEN
+        past := greatest(deliver_at, ''0001-01-02Z''); -- the API cannot show earlier times
+        deliver_at := at;
     END IF;
-    deliver_at := greatest(deliver_at, at);
 
     seq := nextval(''txsvc.seq'');
     IF id IS NULL THEN
         id := txsvc.message_id(origin, seq, at AT TIME ZONE ''UTC'');
-        message := concat(owner || ''/'', id);
-    ELSE
-        message := concat(owner || ''/'', id);
-        IF txsvc.needs_claim(id, message) THEN
-            PERFORM txsvc.claim_id(''txsvc.schedule'', caller, owner, id, message);
-        END IF;
+    ELSIF txsvc.needs_claim(id) THEN
+        PERFORM txsvc.claim_id(''txsvc.schedule'', caller, owner, id);
     END IF;
+    message := coalesce(owner || ''/'' || id, id);
 
     -- The time is no part of the content, so a retry keeps the first time. The
     -- first word keeps txsvc.publish from taking the row for its own message.
     content := txsvc.fingerprint(jsonb_build_array(''schedule'', topic, shard_key, tag, keys, properties, selector_arg), body);
 
-    INSERT INTO txsvc.transactions (
-            id, kind, state, delivery, tenant, topic, shard_key,
-            tag, keys, properties, fingerprint,
-            broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
-            created_at, deliver_at, requested_at, seq, parent, traceparent, selector_arg, body)
-        VALUES (
-            message, ''txsvc.publish'', ''committed'', ''scheduled'', owner, topic, shard_key,
-            coalesce(tag, ''''), keys, properties, content,
-            '''', -1, '''', '''', '''', -1, -1, true,
-            at, deliver_at, past, seq, parent, trace, selector_arg, body)
-        ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
+    LOOP
+        INSERT INTO txsvc.transactions (
+                id, kind, state, delivery, tenant, topic, shard_key,
+                tag, keys, properties, fingerprint,
+                broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
+                created_at, deliver_at, requested_at, seq, parent, traceparent, selector_arg, body)
+            VALUES (
+                message, ''txsvc.publish'', ''committed'', ''scheduled'', owner, topic, shard_key,
+                coalesce(tag, ''''), keys, properties, content,
+                '''', -1, '''', '''', '''', -1, -1, true,
+                at, deliver_at, past, seq, parent, trace, selector_arg, body)
+            ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
+        EXIT WHEN FOUND;
 
-    -- txsvc.reserve tells a retry from another message, and takes over a row whose id is free.
-    IF NOT FOUND THEN
-        IF NOT txsvc.reserve(message, '''', owner, topic, shard_key, tag, keys, properties, content, at) THEN
+        reused := txsvc.reuse_id(message, '''', owner, topic, shard_key, tag, keys, properties, content, at);
+        IF reused THEN
+            UPDATE txsvc.transactions t
+                SET delivery = ''scheduled'', decided_at = NULL, deliver_at = deliver_at, requested_at = past, seq = seq,
+                    parent = parent, traceparent = trace, selector_arg = selector_arg, body = body
+                WHERE t.id = message;
+            EXIT;
+        ELSIF NOT reused THEN
             SELECT t.delivery INTO outcome FROM txsvc.transactions t WHERE t.id = message;
             IF outcome = ''none'' THEN
                 RAISE WARNING ''txsvc.schedule: the message with this id stays cancelled; to send it, call txsvc.cancel and then txsvc.schedule in one transaction''
@@ -1777,12 +1801,7 @@ BEGIN
             END IF;
             RETURN id;
         END IF;
-
-        UPDATE txsvc.transactions t
-            SET delivery = ''scheduled'', decided_at = NULL, deliver_at = deliver_at, requested_at = past, seq = seq,
-                parent = parent, traceparent = trace, selector_arg = selector_arg, body = body
-            WHERE t.id = message;
-    END IF;
+    END LOOP;
 
     IF past < at - interval ''10 minutes'' THEN
         RAISE WARNING ''txsvc.schedule: deliver_at is more than ten minutes in the past, so the message is sent now''
@@ -1824,14 +1843,15 @@ CREATE OR REPLACE FUNCTION txsvc.swap_cancel_marker(message text, marked boolean
  LANGUAGE plpgsql
 AS '
 DECLARE
-    setting    text := txsvc.cancel_setting(message);
-    marker     text := ''<'' || to_hex(hashtextextended(message COLLATE "C", 0)) || ''>'';
+    hash       bigint := hashtextextended(message COLLATE "C", 0);
+    setting    text := ''txsvc.cancelled_'' || (hash & 63)::text;
+    marker     text := ''<'' || to_hex(hash) || ''>'';
     markers    text := coalesce(current_setting(setting, true), '''');
     was_marked boolean := strpos(markers, marker) > 0;
 BEGIN
     IF marked <> was_marked THEN
         PERFORM set_config(setting, CASE WHEN marked THEN markers || marker
-            ELSE replace(markers, marker, '''') END, true);
+            ELSE replace(markers, marker, '''') END, true), set_config(''txsvc.has_markers'', ''on'', true);
     END IF;
 
     RETURN was_marked;
@@ -2022,7 +2042,7 @@ REVOKE EXECUTE ON FUNCTION txsvc.apply_binding(name, text, text, text) FROM PUBL
 
 REVOKE EXECUTE ON FUNCTION txsvc.cancel_row(name, text) FROM PUBLIC;
 
-REVOKE EXECUTE ON FUNCTION txsvc.cancel_setting(text) FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION txsvc.check_id(text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.check_message(text, bytea, text, text[], jsonb, jsonb, text, text) FROM PUBLIC;
 
@@ -2030,7 +2050,7 @@ REVOKE EXECUTE ON FUNCTION txsvc.check_proxied(text, text, text[], jsonb, text, 
 
 REVOKE EXECUTE ON FUNCTION txsvc.check_sizes(text[], jsonb, jsonb) FROM PUBLIC;
 
-REVOKE EXECUTE ON FUNCTION txsvc.claim_id(text, name, text, text, text) FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION txsvc.claim_id(text, name, text, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.clear_messages() FROM PUBLIC;
 
@@ -2046,7 +2066,7 @@ REVOKE EXECUTE ON FUNCTION txsvc.grant_publish(name, text, text[]) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.grant_publish(name, text[]) FROM PUBLIC;
 
-REVOKE EXECUTE ON FUNCTION txsvc.has_plain_fields(text, text[], jsonb, jsonb, text) FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION txsvc.has_plain_fields(text, text[], jsonb, jsonb) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.is_own_message(name, text, text) FROM PUBLIC;
 
@@ -2054,11 +2074,13 @@ REVOKE EXECUTE ON FUNCTION txsvc.is_plain_call(name, text, bytea, boolean, text,
 
 REVOKE EXECUTE ON FUNCTION txsvc.is_taken_id(name, text, text) FROM PUBLIC;
 
+REVOKE EXECUTE ON FUNCTION txsvc.is_utf8() FROM PUBLIC;
+
 REVOKE EXECUTE ON FUNCTION txsvc.key_lock(bigint, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.may_publish(name) FROM PUBLIC;
 
-REVOKE EXECUTE ON FUNCTION txsvc.needs_claim(text, text) FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION txsvc.needs_claim(text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text) FROM PUBLIC;
 
@@ -2070,9 +2092,9 @@ REVOKE EXECUTE ON FUNCTION txsvc.publish(text, text, text, text, text[], jsonb, 
 
 REVOKE EXECUTE ON FUNCTION txsvc.record_tenant(text) FROM PUBLIC;
 
-REVOKE EXECUTE ON FUNCTION txsvc.reserve(text, text, text, text, text, text, text[], jsonb, bytea, timestamp with time zone) FROM PUBLIC;
-
 REVOKE EXECUTE ON FUNCTION txsvc.restrict_service(name) FROM PUBLIC;
+
+REVOKE EXECUTE ON FUNCTION txsvc.reuse_id(text, text, text, text, text, text, text[], jsonb, bytea, timestamp with time zone) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.swap_cancel_marker(text, boolean) FROM PUBLIC;
 
@@ -2089,6 +2111,6 @@ DROP PROCEDURE txsvc.run_escaped;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143,144,145,146,148,149,150,151,152]), true;
+    SELECT unnest(ARRAY[0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140,141,142,143,144,145,146,148,149,150,151,152,153]), true;
 
 RESET check_function_bodies;

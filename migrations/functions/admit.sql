@@ -1,5 +1,5 @@
 -- Raises an error unless the caller may publish the message and the message is
--- valid. It returns the message's tenant, or NULL.
+-- valid; txsvc.claim_id checks its id. It returns the message's tenant, or NULL.
 --
 -- proxied and selector come from the topic's row, and are NULL without a row. binds
 -- says whether some role has a binding. txsvc.is_plain_call lets most calls skip this
@@ -70,16 +70,17 @@ BEGIN
         END IF;
     END IF;
 
-    IF length(body) > 4000000 OR getdatabaseencoding() <> 'UTF8'
+    IF length(body) > 4000000 OR NOT txsvc.is_utf8()
             OR octet_length(parent) > 319 OR parent LIKE ANY (E'{%\x01%,%\x02%}') THEN
         PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg, id) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
             PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
 
     IF proxied THEN
+        unused := txsvc.check_id(id); -- the proxy's rules would blame another field
         BEGIN
             unused := txsvc.check_proxied(shard_key, tag, keys, properties,
                 concat(owner || '/', coalesce(id, repeat('0', 32))), parent);

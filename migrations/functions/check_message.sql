@@ -85,10 +85,7 @@ BEGIN
     END IF;
 
     IF id IS NOT NULL THEN
-        IF octet_length(id) > 255 OR id IN ('', '.', '..') OR id ~ '[^!-~]' THEN
-            RAISE EXCEPTION 'txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..'
-                USING ERRCODE = 'TX027';
-        END IF;
+        PERFORM txsvc.check_id(id);
     END IF;
 
     IF parent IS NOT NULL THEN

@@ -1,12 +1,16 @@
 -- Prepares the use of an id that a caller has chosen, and raises an error if no
--- caller may choose it. call begins the error's text, and message is the id with its
--- tenant (owner). Callers skip this function unless txsvc.needs_claim is true.
+-- caller may choose it. call begins the error's text, and owner is the tenant.
+-- Callers skip this function unless txsvc.needs_claim is true.
 --
 -- Only functions with a fixed search_path call it.
-CREATE FUNCTION txsvc.claim_id(call text, caller name, owner text, id text, message text) RETURNS void
+CREATE FUNCTION txsvc.claim_id(call text, caller name, owner text, id text) RETURNS void
 LANGUAGE plpgsql AS $$
 #variable_conflict use_variable
+DECLARE
+    message text := concat(owner || '/', id);
 BEGIN
+    PERFORM txsvc.check_id(id);
+
     -- A tenant's ids begin with its name and a slash, so no other id may begin in this way.
     IF owner IS NULL AND id LIKE '%/%' THEN
         IF EXISTS (SELECT FROM txsvc.tenants t WHERE t.name = split_part(id, '/', 1)) THEN

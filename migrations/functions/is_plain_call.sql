@@ -14,7 +14,7 @@ LANGUAGE sql STABLE AS $$
         AND ('' <> ANY (ARRAY[current_setting('txsvc.tenant', true), current_setting('txsvc.parent', true),
             current_setting('txsvc.key_topics', true)])) IS NOT TRUE
         AND current_setting('transaction_read_only') = 'off'
-        AND getdatabaseencoding() = 'UTF8'
+        AND txsvc.is_utf8()
 $$;
 
 REVOKE ALL ON FUNCTION txsvc.is_plain_call FROM PUBLIC;

@@ -30,6 +30,8 @@ DECLARE
     seq      bigint;
     made     text; -- the generated id
     message  text; -- the id with its tenant, if it differs from made
+    content  bytea;
+    reused   boolean;
     unused   text; -- an assignment costs less than PERFORM
 BEGIN
     SELECT t.ordered, t.asleep, t.key_seed, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
@@ -41,8 +43,8 @@ BEGIN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
         parent := nullif(current_setting('txsvc.parent', true), '');
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg, id) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
             PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
         END IF;
     END IF;
@@ -52,9 +54,9 @@ BEGIN
     END IF;
 
     IF id IS NOT NULL THEN
-        message := concat(owner || '/', id);
-        IF txsvc.needs_claim(id, message) THEN
-            PERFORM txsvc.claim_id('txsvc.publish', caller, owner, id, message);
+        message := id;
+        IF txsvc.needs_claim(id) THEN
+            PERFORM txsvc.claim_id('txsvc.publish', caller, owner, id);
         END IF;
     END IF;
 
@@ -64,16 +66,34 @@ BEGIN
     END IF;
     seq := nextval('txsvc.seq');
     made := txsvc.message_id(origin, seq, at AT TIME ZONE 'UTC');
+    IF owner IS NOT NULL THEN
+        message := owner || '/' || coalesce(id, made);
+    END IF;
 
     -- A chosen id needs a reservation. A retry finds its own, and publishes nothing.
     -- It has no generated id if its topic is gone.
     IF id IS NOT NULL THEN
-        IF NOT txsvc.reserve(message, coalesce(made, ''), owner, topic, shard_key, tag, keys, properties,
-                txsvc.fingerprint(jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg), body), at) THEN
-            RETURN id;
-        END IF;
-    ELSIF owner IS NOT NULL THEN
-        message := owner || '/' || made;
+        content := txsvc.fingerprint(jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg), body);
+        LOOP
+            INSERT INTO txsvc.transactions (
+                    id, kind, state, delivery, tenant, topic, shard_key,
+                    tag, keys, properties, fingerprint,
+                    broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
+                    created_at, decided_at, outbox)
+                VALUES (
+                    message, 'txsvc.publish', 'committed', 'pending', owner, topic, shard_key,
+                    coalesce(tag, ''), keys, properties, content,
+                    '', -1, '', '', coalesce(made, ''), -1, -1,
+                    at, at, true)
+                ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
+            EXIT WHEN FOUND;
+
+            reused := txsvc.reuse_id(message, made, owner, topic, shard_key, tag, keys, properties, content, at);
+            EXIT WHEN reused;
+            IF NOT reused THEN
+                RETURN id;
+            END IF;
+        END LOOP;
     END IF;
 
     INSERT INTO txsvc.published (

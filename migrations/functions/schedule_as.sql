@@ -16,8 +16,7 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     at       timestamptz := clock_timestamp();
-    -- The requested time, if it has passed. The API cannot show times before the year 1.
-    past     timestamptz := CASE WHEN deliver_at < at THEN greatest(deliver_at, '0001-01-02Z') END;
+    past     timestamptz; -- the requested time, if it has passed
     notifies boolean;
     origin   bytea;
     proxied  boolean;
@@ -29,6 +28,7 @@ DECLARE
     seq      bigint;
     message  text; -- the id with its tenant
     content  bytea;
+    reused   boolean;
     outcome  text;
 BEGIN
     SELECT t.asleep, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
@@ -40,8 +40,10 @@ BEGIN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
         parent := nullif(current_setting('txsvc.parent', true), '');
-    ELSIF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
-        PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+        END IF;
     END IF;
 
     IF current_setting('txsvc.traceparent', true) <> '' THEN
@@ -54,39 +56,45 @@ BEGIN
     ELSIF deliver_at > at + interval '87673 hours' THEN
         RAISE EXCEPTION 'txsvc.schedule: deliver_at must be at most ten years from now'
             USING ERRCODE = 'TX031';
+    ELSIF deliver_at < at THEN
+        past := greatest(deliver_at, '0001-01-02Z'); -- the API cannot show earlier times
+        deliver_at := at;
     END IF;
-    deliver_at := greatest(deliver_at, at);
 
     seq := nextval('txsvc.seq');
     IF id IS NULL THEN
         id := txsvc.message_id(origin, seq, at AT TIME ZONE 'UTC');
-        message := concat(owner || '/', id);
-    ELSE
-        message := concat(owner || '/', id);
-        IF txsvc.needs_claim(id, message) THEN
-            PERFORM txsvc.claim_id('txsvc.schedule', caller, owner, id, message);
-        END IF;
+    ELSIF txsvc.needs_claim(id) THEN
+        PERFORM txsvc.claim_id('txsvc.schedule', caller, owner, id);
     END IF;
+    message := coalesce(owner || '/' || id, id);
 
     -- The time is no part of the content, so a retry keeps the first time. The
     -- first word keeps txsvc.publish from taking the row for its own message.
     content := txsvc.fingerprint(jsonb_build_array('schedule', topic, shard_key, tag, keys, properties, selector_arg), body);
 
-    INSERT INTO txsvc.transactions (
-            id, kind, state, delivery, tenant, topic, shard_key,
-            tag, keys, properties, fingerprint,
-            broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
-            created_at, deliver_at, requested_at, seq, parent, traceparent, selector_arg, body)
-        VALUES (
-            message, 'txsvc.publish', 'committed', 'scheduled', owner, topic, shard_key,
-            coalesce(tag, ''), keys, properties, content,
-            '', -1, '', '', '', -1, -1, true,
-            at, deliver_at, past, seq, parent, trace, selector_arg, body)
-        ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
+    LOOP
+        INSERT INTO txsvc.transactions (
+                id, kind, state, delivery, tenant, topic, shard_key,
+                tag, keys, properties, fingerprint,
+                broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
+                created_at, deliver_at, requested_at, seq, parent, traceparent, selector_arg, body)
+            VALUES (
+                message, 'txsvc.publish', 'committed', 'scheduled', owner, topic, shard_key,
+                coalesce(tag, ''), keys, properties, content,
+                '', -1, '', '', '', -1, -1, true,
+                at, deliver_at, past, seq, parent, trace, selector_arg, body)
+            ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
+        EXIT WHEN FOUND;
 
-    -- txsvc.reserve tells a retry from another message, and takes over a row whose id is free.
-    IF NOT FOUND THEN
-        IF NOT txsvc.reserve(message, '', owner, topic, shard_key, tag, keys, properties, content, at) THEN
+        reused := txsvc.reuse_id(message, '', owner, topic, shard_key, tag, keys, properties, content, at);
+        IF reused THEN
+            UPDATE txsvc.transactions t
+                SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, requested_at = past, seq = seq,
+                    parent = parent, traceparent = trace, selector_arg = selector_arg, body = body
+                WHERE t.id = message;
+            EXIT;
+        ELSIF NOT reused THEN
             SELECT t.delivery INTO outcome FROM txsvc.transactions t WHERE t.id = message;
             IF outcome = 'none' THEN
                 RAISE WARNING 'txsvc.schedule: the message with this id stays cancelled; to send it, call txsvc.cancel and then txsvc.schedule in one transaction'
@@ -97,12 +105,7 @@ BEGIN
             END IF;
             RETURN id;
         END IF;
-
-        UPDATE txsvc.transactions t
-            SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, requested_at = past, seq = seq,
-                parent = parent, traceparent = trace, selector_arg = selector_arg, body = body
-            WHERE t.id = message;
-    END IF;
+    END LOOP;
 
     IF past < at - interval '10 minutes' THEN
         RAISE WARNING 'txsvc.schedule: deliver_at is more than ten minutes in the past, so the message is sent now'

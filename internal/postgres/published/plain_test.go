@@ -17,8 +17,8 @@ const oddTexts = `CREATE TABLE odd AS
 	UNION ALL SELECT repeat(letter, n) FROM unnest('{a,ü}'::text[]) AS letter,
 		unnest('{63,64,127,128,255,256,1000,1001,9900,30720}'::int[]) AS n`
 
-// TestPlainFieldsAreValid: txsvc.has_plain_fields lets no message skip
-// txsvc.check_message that this function would refuse, and lets usual ones skip it.
+// TestPlainFieldsAreValid: txsvc.has_plain_fields and txsvc.needs_claim let no message
+// skip a check that would refuse it, and let usual ones skip the checks.
 func TestPlainFieldsAreValid(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
@@ -27,9 +27,8 @@ func TestPlainFieldsAreValid(t *testing.T) {
 	names, prefixes := txn.ReservedNames()
 	e.Exec(`INSERT INTO odd SELECT name || suffix FROM unnest($1::text[]) AS name, unnest('{"",x}'::text[]) AS suffix`,
 		slices.Concat(names, prefixes))
-	e.Exec(`CREATE TABLE fields (tag text, keys text[], properties jsonb, selector_arg jsonb, id text);
+	e.Exec(`CREATE TABLE fields (tag text, keys text[], properties jsonb, selector_arg jsonb);
 		INSERT INTO fields (tag) SELECT text FROM odd;
-		INSERT INTO fields (id) SELECT text FROM odd;
 		INSERT INTO fields (keys) SELECT ARRAY[text] FROM odd UNION ALL SELECT ARRAY[['a', text], ['b', 'c']] FROM odd;
 		INSERT INTO fields (keys) SELECT array_fill('a'::text, ARRAY[n]) FROM unnest('{0,1000,16000}'::int[]) AS n;
 		INSERT INTO fields (properties) SELECT jsonb_build_object('a', 'b', text, 'c') FROM odd WHERE text IS NOT NULL;
@@ -39,15 +38,23 @@ func TestPlainFieldsAreValid(t *testing.T) {
 				unnest(ARRAY['%s', '{"name": %s}']) AS form;
 		INSERT INTO fields (selector_arg) VALUES ('1e40000');
 		INSERT INTO fields VALUES (repeat('a', 127), array_fill('a'::text, '{1000}'),
-			jsonb_build_object('name', repeat('a', 9950)), NULL, repeat('a', 255))`)
+			jsonb_build_object('name', repeat('a', 9950)), NULL)`)
 
-	// The shard key, the body and the parent are the largest that the callers let pass.
+	// The shard key, the body, the id and the parent are the largest that the callers let pass.
 	e.Exec(`SELECT txsvc.check_message(repeat('🚚', 255), repeat('x', 4000000)::bytea,
-			tag, keys, properties, selector_arg, id, repeat('p', 319))
-		FROM fields WHERE txsvc.has_plain_fields(tag, keys, properties, selector_arg, id)`)
+			tag, keys, properties, selector_arg, repeat('i', 255), repeat('p', 319))
+		FROM fields WHERE txsvc.has_plain_fields(tag, keys, properties, selector_arg)`)
+
+	// txsvc.claim_id refuses invalid ids, those of a tenant, and generated ones.
+	declareTopics(e)
+	e.Exec(`INSERT INTO txsvc.tenants (name) VALUES ('a');
+		INSERT INTO odd SELECT txsvc.publish('plain', 'k', 'x');
+		SELECT txsvc.claim_id('txsvc.publish', current_user, NULL, text)
+		FROM odd WHERE text IS NOT NULL AND txsvc.needs_claim(text) IS NOT TRUE`)
 
 	if !pgtest.Value[bool](e, `SELECT txsvc.has_plain_fields('placed', ARRAY[gen_random_uuid()::text],
-		'{"contentType": "application/json", "X-City": "東京"}', NULL, 'order:7/paid')`) {
+		'{"contentType": "application/json", "X-City": "東京"}', NULL)
+		AND txsvc.needs_claim('order:7.paid') IS NOT TRUE`) {
 		t.Error("usual fields are not plain")
 	}
 }

@@ -314,7 +314,7 @@ func TestPublisher(t *testing.T) {
 		`SELECT FROM txsvc.transactions`,
 		`DELETE FROM txsvc.topics`,
 		`SELECT txsvc.grant_publish(current_user)`,
-		`SELECT txsvc.reserve('', '', '', '', '', '', '{}', '{}', '', now())`,
+		`SELECT txsvc.reuse_id('', '', '', '', '', '', '{}', '{}', '', now())`,
 		`SELECT nextval('txsvc.seq')`,
 	} {
 		refused, ok := errors.AsType[*pgconn.PgError](as(statement))
