@@ -31,6 +31,7 @@ test-long: ## test damaged stores, the alerts' incidents, millions of rows, gene
 	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h ./test/e2e/manual -run 'TestCompiledClientsOfOwnKinds$$'
 	go test -tags long -race -count=1 -v -timeout 1h -p 1 ./test/bench ./internal/tools/devstack ./internal/rocketmq -run 'Test(ShortRun|ShortOverloadAndSoak|OlderVersions|AccessControlOfOldVersions)$$'
 	go test -tags long -count=1 -v -timeout 1h ./test/faults -run 'Test(LastByteOfTheDisk|LeaderReturnsWithItsStore|LeadersReturnUnderLoad)$$'
+	go test -tags long -count=1 -v -timeout 1h -parallel 1 ./test/e2e/commands -run 'TestReplay(OnOldestRocketMQ|WithNewRetryTopics|OfMany)$$'
 	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h -p 1 ./test/e2e/manual ./test/e2e/promises -run 'Test(Incidents|PoisonMessageAtBothEnds|RepairAtScale|HoldAtScale)$$'
 	PATH="$$(.ci/tools --path):$$PATH" go test -C test/tools -tags long -count=1 -v -timeout 1h -run 'TestConsoleAtScale$$'
 	$(MAKE) test-all STAGES=unusual

@@ -91,7 +91,7 @@ func (c *deadLettersList) Run(ctx context.Context, out output) error {
 		}
 		query.Set("limit", strconv.Itoa(size))
 
-		page, err := c.readPage(ctx, query)
+		page, err := c.readDeadLetters(ctx, query)
 		if err != nil {
 			return err
 		}
@@ -128,8 +128,8 @@ type deadLetterPage struct {
 	Detail string
 }
 
-func (c *deadLettersList) readPage(ctx context.Context, query url.Values) (page deadLetterPage, err error) {
-	body, err := c.call(ctx, http.MethodGet, "/v1/dead-letters/messages?"+query.Encode(), http.Header{})
+func (r *remote) readDeadLetters(ctx context.Context, query url.Values) (page deadLetterPage, err error) {
+	body, err := r.call(ctx, http.MethodGet, "/v1/dead-letters/messages?"+query.Encode(), http.Header{})
 	if err != nil {
 		return page, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 )
@@ -93,8 +94,7 @@ func (c *txGet) messageConsumerLines(ctx context.Context, id string) (lines []st
 	for _, g := range answer.Groups {
 		switch offsets := fmt.Sprintf(" (group at offset %d, message at %d)", g.Offset, answer.Offset); {
 		case g.GaveUp != nil && *g.GaveUp:
-			lines = append(lines, g.Group+" has given the message up: it is a dead letter in %DLQ%"+g.Group+
-				", and stays there after a replay (txsvc dead-letters list --group "+g.Group+" shows the open ones)")
+			lines = append(lines, c.deadLetterLine(ctx, id, g.Group))
 		case g.Passed == nil:
 			lines = append(lines, g.Group+" is not known: "+g.Detail)
 		case *g.Passed && g.GaveUp == nil:
@@ -107,4 +107,22 @@ func (c *txGet) messageConsumerLines(ctx context.Context, id string) (lines []st
 	}
 
 	return lines
+}
+
+// deadLetterLine returns the line for a group that has given the message up.
+func (c *txGet) deadLetterLine(ctx context.Context, id, group string) string {
+	query := url.Values{"group": {group}, "transaction": {id}, "state": {"all"}, "limit": {strconv.Itoa(maxPageSize)}}
+	page, err := c.readDeadLetters(ctx, query)
+
+	// The newest dead letter counts, because a replay that fails makes another one.
+	var newest struct {
+		ReplayedAt string `json:"replayed_at"`
+	}
+	isKnown := err == nil && len(page.Items) > 0 && page.Next == "" && page.Detail == ""
+	if isKnown && json.Unmarshal(page.Items[len(page.Items)-1], &newest) == nil && newest.ReplayedAt != "" {
+		return group + " had given the message up, and its dead letter was replayed at " + newest.ReplayedAt
+	}
+
+	return group + " has given the message up: it is a dead letter in %DLQ%" + group +
+		", and txsvc dead-letters replay hands it to the group again"
 }

@@ -37,15 +37,16 @@ type courier struct {
 	deadletters.Queue
 	deadletters.CourierOptions
 
-	pulled    []remoting.Message // the last pull, which has the next letters, too
-	consumers *consumerKind      // nil until it is needed
+	pulled    []remoting.Message      // the last pull, which has the next letters, too
+	consumers map[string]consumerKind // by topic
 	rewinds   map[topicQueue]*rewind
 }
 
-// consumerKind is what a broker knows about the consumers of a group.
+// consumerKind is what a broker knows about the consumers of a group. Unless they have
+// run in the last minutes, it knows neither that they pull nor that they pop.
 type consumerKind struct {
-	pulls     bool // they are known to read %RETRY%GROUP
-	isOrdered bool // if they pop, they do so in order
+	pulls, pops bool
+	isOrdered   bool // if they pop, they do so in order
 }
 
 type topicQueue struct {
@@ -61,7 +62,13 @@ type rewind struct {
 
 // NewCourier implements deadletters.Brokers.
 func (ix *Index) NewCourier(q deadletters.Queue, options deadletters.CourierOptions) deadletters.Courier {
-	return &courier{Index: ix, Queue: q, CourierOptions: options, rewinds: make(map[topicQueue]*rewind)}
+	return &courier{
+		Index:          ix,
+		Queue:          q,
+		CourierOptions: options,
+		consumers:      make(map[string]consumerKind),
+		rewinds:        make(map[topicQueue]*rewind),
+	}
 }
 
 // Hand implements deadletters.Courier.
@@ -71,22 +78,24 @@ func (c *courier) Hand(ctx context.Context, l *deadletters.Letter) error {
 		return err
 	}
 
-	consumers, err := c.findConsumers(ctx)
+	consumers, err := c.findConsumers(ctx, l.Topic)
 	if err != nil {
 		return c.describe(err, "Get on group "+c.Group)
 	}
 
 	// A stopped group shows its kind only by the way that its letter has taken.
-	_, wasPopped := originalTopic(c.Group, m)
-	wasRetried := m.ReconsumeTimes > 1 || m.Properties.Get(remoting.PropRealTopic) == remoting.RetryPrefix+c.Group
-	pulls := consumers.pulls || wasRetried && !wasPopped
+	if !consumers.pulls && !consumers.pops {
+		_, consumers.pops = originalTopic(c.Group, m)
+		wasRetried := m.ReconsumeTimes > 1 || m.Properties.Get(remoting.PropRealTopic) == remoting.RetryPrefix+c.Group
+		consumers.pulls = wasRetried && !consumers.pops
+	}
 
 	switch {
-	case !pulls && consumers.isOrdered:
+	case !consumers.pulls && consumers.isOrdered:
 		return c.rewindTo(ctx, l, m)
 	case c.DryRun:
 		return nil
-	case !pulls && wasPopped:
+	case !consumers.pulls && consumers.pops:
 		// For a send, the broker takes all of the topic's name for a group's.
 		group := c.Group + "_" + l.Topic
 		err := c.remote.Sender().SendRetry(ctx, c.Broker, group, m, replayedProperties(m))
@@ -121,26 +130,31 @@ func (c *courier) find(ctx context.Context, l *deadletters.Letter) (*remoting.Me
 	return m, nil
 }
 
-func (c *courier) findConsumers(ctx context.Context) (*consumerKind, error) {
-	if c.consumers != nil {
-		return c.consumers, nil
+func (c *courier) findConsumers(ctx context.Context, topic string) (kind consumerKind, err error) {
+	if known, ok := c.consumers[topic]; ok {
+		return known, nil
 	}
 
 	if version := c.remote.BrokerVersion(c.Broker); version != 0 && version < remoting.VersionTimer {
-		return &consumerKind{pulls: true}, nil // only RocketMQ 5 lets consumers pop
+		return consumerKind{pulls: true}, nil // only RocketMQ 5 lets consumers pop
 	}
 
-	pulls, err := c.remote.Reader().IsSubscribed(ctx, c.Broker, c.Group, remoting.RetryPrefix+c.Group)
-	if err != nil && !isDenial(err) {
-		return nil, err
+	for _, suffix := range []string{"", "_" + topic, "+" + topic} {
+		reads, err := c.remote.Reader().IsSubscribed(ctx, c.Broker, c.Group, remoting.RetryPrefix+c.Group+suffix)
+		if err != nil && !isDenial(err) {
+			return kind, err
+		}
+		kind.pulls = kind.pulls || reads && suffix == ""
+		kind.pops = kind.pops || reads && suffix != ""
 	}
-	isOrdered, err := c.remote.Reader().IsOrderedGroup(ctx, c.Broker, c.Group)
+
+	kind.isOrdered, err = c.remote.Reader().IsOrderedGroup(ctx, c.Broker, c.Group)
 	if err != nil {
-		return nil, err
+		return kind, err
 	}
 
-	c.consumers = &consumerKind{pulls: pulls, isOrdered: isOrdered}
-	return c.consumers, nil
+	c.consumers[topic] = kind
+	return kind, nil
 }
 
 // routingProperties would make a broker hold the copy back or send it elsewhere, or

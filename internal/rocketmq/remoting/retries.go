@@ -23,8 +23,8 @@ const unlimitedRetries = math.MaxInt32
 // SendRetry stores a copy of m, with other properties, in the group's retry topic. The
 // copy has had no tries.
 //
-// From RocketMQ 5.1 on, the copy becomes a dead letter at once if an orderly consumer
-// of the group holds a lock at the broker. SendBack has no such limit.
+// In RocketMQ 5.1.4 and newer, the copy becomes a dead letter at once if an orderly
+// consumer of the group holds a lock at the broker. SendBack has no such limit.
 func (s Sender) SendRetry(ctx context.Context, broker, group string, m *Message, properties Properties) error {
 	conn, err := s.client.connTo(broker, opRetry)
 	if err != nil {

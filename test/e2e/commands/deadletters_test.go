@@ -69,6 +69,13 @@ func TestDeadLetters(t *testing.T) {
 	awaitDeadLetters(o.s, fmt.Sprintf(`^\{"groups":\[\{"group":"%s","topics":\["%s"\],"count":1,"newest_at":"2[^}]*"open":1,[^}]*\}\],"complete":true`,
 		billing, e.Topic))
 	awaitDeadLetters(stranger.Start().Ready(), `^\{"groups":\[\],"complete":true`)
+
+	o.wantCommand("dead-letters replay --reason fixed --group "+mail, `^replayed 0 of 0 `)
+	_, err := e.DB.Exec(t.Context(), `UPDATE txsvc.dead_letters SET replayed_at = '2030-01-31 12:00Z'`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.awaitCommand("tx get poison", billing+` had given the message up, and its dead letter was replayed at 2030-01-31T12:00`)
 }
 
 // awaitDeadLetters waits for the answer, because the service waits only 2 s for brokers.

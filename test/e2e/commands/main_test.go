@@ -4,7 +4,12 @@ package commands
 import (
 	"testing"
 
+	"github.com/apache/rocketmq-client-go/v2/rlog"
+
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-func TestMain(m *testing.M) { servicetest.Run(m) }
+func TestMain(m *testing.M) {
+	rlog.SetLogLevel("error") // the consumers' log would bury failures
+	servicetest.Run(m)
+}

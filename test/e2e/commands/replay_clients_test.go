@@ -7,9 +7,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
+	"net/http"
 	"os"
 	"os/exec"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,7 +18,6 @@ import (
 
 	"github.com/apache/rocketmq-client-go/v2/consumer"
 	"github.com/apache/rocketmq-client-go/v2/primitive"
-	"github.com/apache/rocketmq-client-go/v2/rlog"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/devstack"
@@ -52,18 +52,18 @@ func (g poisonedGroup) tries() int {
 // group alone, with its id, topic and properties. It is open again if they fail, and
 // has one effect after the fix.
 func TestReplayWithEachClient(t *testing.T) {
-	rlog.SetLogLevel("error") // before the parallel tests, which read it
 	t.Parallel()
-	for version, clients := range map[string][]string{"": {"java", "go", "grpc"}, "4.9.7": {"java", "go"}} {
-		t.Run("version="+version, func(t *testing.T) {
-			t.Parallel()
-			testReplay(t, version, clients)
-		})
-	}
+	testReplay(t, devstack.Options{Proxy: true}, nil)
 }
 
-func testReplay(t *testing.T, version string, clients []string) {
-	p := startPoisoned(t, version)
+// testReplay needs a proxy for the gRPC client. settings are more lines of broker.conf.
+func testReplay(t *testing.T, o devstack.Options, settings map[string]string) {
+	p := startPoisoned(t, o, settings)
+
+	clients := []string{"java", "go"}
+	if o.Proxy {
+		clients = append(clients, "grpc")
+	}
 
 	var groups []poisonedGroup
 	for _, client := range clients {
@@ -74,7 +74,7 @@ func testReplay(t *testing.T, version string, clients []string) {
 
 	ids := make(map[string]string)
 	for _, id := range []string{"before", "poison", "after"} {
-		ids[id] = p.s.MustPost("/v1/orders", servicetest.Order(id, "k"), 201).MessageID
+		ids[id] = p.s.MustPost("/v1/orders", servicetest.Order(id, "k"), http.StatusCreated).MessageID
 	}
 	delivery := func(group fmt.Stringer, id string, succeeds bool) string {
 		return fmt.Sprint(group, " ", p.Topic, " ", ids[id], " ", id, " k ", succeeds)
@@ -131,7 +131,7 @@ func testReplay(t *testing.T, version string, clients []string) {
 	p.wantCommand("dead-letters list", `^no open dead letters\n$`)
 
 	// All groups have read their queues to the end once they have this message.
-	ids["last"] = p.s.MustPost("/v1/orders", servicetest.Order("last", "k"), 201).MessageID
+	ids["last"] = p.s.MustPost("/v1/orders", servicetest.Order("last", "k"), http.StatusCreated).MessageID
 	for _, g := range append(groups, bystander) {
 		p.awaitDeliveries(delivery(g, "last", true), 1)
 		p.awaitDeliveries(delivery(g, "poison", true), 1)
@@ -140,12 +140,25 @@ func testReplay(t *testing.T, version string, clients []string) {
 
 	// The survey knows each kind of group, and no replay leaves one behind.
 	awaitSurvey(p.s, fmt.Sprintf(`^\{"groups":\[(\{[^}]*"state":"ok",[^}]*"lag":0,[^}]*\},?){%d}\],"complete":true`, len(groups)+1))
+
+	if o.Proxy { // a group that has changed to gRPC gets the dead letters of its former client
+		g := poisonedGroup{client: "grpc"}
+		_, err := p.MQ.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
+			Topic: remoting.DeadLetterPrefix + g.String(), UniqKey: "FORMER", Body: []byte("{}"),
+			Properties: remoting.ParseProperties(
+				"RETRY_TOPIC\x01" + p.Topic + "\x02TAGS\x01created\x02TX_ID\x01former\x02SHARDING_KEY\x01k"),
+		})
+		p.must(err)
+
+		ids["former"] = "FORMER"
+		p.awaitCommand("dead-letters replay --reason fixed --group "+g.String(), `^replayed 1 of 1 `)
+		p.awaitDeliveries(delivery(g, "former", true), 1)
+	}
 }
 
 // poisoned runs consumer groups, and counts their deliveries.
 type poisoned struct {
 	onCall
-	stack    *devstack.Stack
 	stdin    io.Writer
 	done     chan struct{} // gets a value after each command of the JVM
 	stoppers map[poisonedGroup]func() error
@@ -155,15 +168,15 @@ type poisoned struct {
 	deliveries map[string]int // by the line that Poisoned.java prints
 }
 
-func startPoisoned(t *testing.T, version string) *poisoned {
-	stack := stacktest.Private(t, devstack.Options{
-		BrokersOnly: true, RocketMQVersion: version, Proxy: version == "",
-		BrokerConfig: map[string]string{"messageDelayLevel": "1s 1s 1s 1s 1s", "timerWheelEnable": "true"},
-	})
+func startPoisoned(t *testing.T, o devstack.Options, settings map[string]string) *poisoned {
+	o.BrokersOnly = true
+	o.BrokerConfig = map[string]string{"messageDelayLevel": "1s 1s 1s 1s 1s", "timerWheelEnable": "true"}
+	maps.Copy(o.BrokerConfig, settings)
+
+	stack := stacktest.Private(t, o)
 	e := servicetest.NewEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers())
 	p := &poisoned{
 		onCall:     onCall{Env: e, s: e.Start().Ready()},
-		stack:      stack,
 		done:       make(chan struct{}, 1),
 		stoppers:   make(map[poisonedGroup]func() error),
 		deliveries: make(map[string]int),
@@ -305,8 +318,7 @@ func (p *poisoned) awaitDeliveries(line string, want int) {
 		defer p.mu.Unlock()
 
 		if got := p.deliveries[line]; got != want {
-			group, _, _ := strings.Cut(line, " ")
-			return fmt.Errorf("%s: got %d deliveries %q, want %d; all: %v", group, got, line, want, p.deliveries)
+			return fmt.Errorf("got %d deliveries %q, want %d; all: %v", got, line, want, p.deliveries)
 		}
 		return nil
 	})

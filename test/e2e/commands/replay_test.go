@@ -236,3 +236,28 @@ func TestReplayTwiceAndAfterCrash(t *testing.T) {
 		t.Errorf("the group gets %v, want up to %d repeats, and then each dead letter in its order", got, batch)
 	}
 }
+
+// TestReplayOfCompressedBody: a body that only fits its broker when it is compressed
+// arrives whole, and without earlier tries.
+func TestReplayOfCompressedBody(t *testing.T) {
+	t.Parallel()
+	g := newStoppedGroup(t)
+
+	const compressed = 1
+	m := &remoting.Message{SysFlag: compressed, Flag: 7, Body: make([]byte, 5<<20), ReconsumeTimes: 17}
+	properties := remoting.Properties{
+		{Name: remoting.PropUniqKey, Value: "large"}, {Name: remoting.PropRetryTopic, Value: g.Topic},
+	}
+	await.Success(t, servicetest.ReadyTimeout, func() error { // the broker may be busy
+		return g.MQ.Sender().SendBack(t.Context(), "broker-a", "staging-"+g.Group, g.name, m, properties)
+	})
+	g.awaitReplayed("large")
+
+	pulled, err := g.MQ.Reader().Pull(t.Context(), "broker-a", g.name, remoting.RetryPrefix+g.name, 0, 0, 1, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := pulled.Messages[0]; !slices.Equal(got.Body, m.Body) || got.Flag != m.Flag || got.ReconsumeTimes != 0 {
+		t.Errorf("got %d bytes, flag %d and %d tries, want %d, 7 and 0", len(got.Body), got.Flag, got.ReconsumeTimes, len(m.Body))
+	}
+}

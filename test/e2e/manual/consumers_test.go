@@ -136,8 +136,9 @@ func giveUpAndReplay(t *testing.T, db *pgxpool.Pool, dir, group string) {
 		}
 
 		const codeSendBack = 36
-		_, err = devstack.Request(t.Context(), e.MQ.Status().Brokers[0].Addr, codeSendBack,
-			fmt.Sprintf(`{"group":%q,"offset":"%d","delayLevel":"-1"}`, group, last[0].CommitLogOffset), "")
+		fields := fmt.Sprintf(`{"group":%q,"offset":"%d","delayLevel":"-1","originTopic":"orders","originMsgId":"LAST",`+
+			`"maxReconsumeTimes":"0"}`, group, last[0].CommitLogOffset)
+		_, err = devstack.Request(t.Context(), e.MQ.Status().Brokers[0].Addr, codeSendBack, fields, "")
 		return err
 	})
 

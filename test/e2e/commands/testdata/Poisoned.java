@@ -2,9 +2,11 @@ import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.FutureTask;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
 import org.apache.rocketmq.client.apis.ClientServiceProvider;
 import org.apache.rocketmq.client.apis.consumer.ConsumeResult;
@@ -28,6 +30,7 @@ class Poisoned {
 
     public static void main(String[] args) {
         Map<String, AutoCloseable> running = new HashMap<>();
+        List<FutureTask<Void>> stopping = new ArrayList<>();
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
 
         try {
@@ -36,8 +39,13 @@ class Poisoned {
                 switch (words[0]) {
                     case "java" -> running.put(words[1], classic(args[0], args[2], words[1], Boolean.parseBoolean(words[2])));
                     case "grpc" -> running.put(words[1], grpc(args[1], args[2], words[1]));
-                    case "stop" -> running.remove(words[1]).close();
-                    default -> isFixed = true;
+                    case "stop" -> stopping.add(closeInBackground(running.remove(words[1])));
+                    default -> {
+                        for (FutureTask<Void> stop : stopping) {
+                            stop.get();
+                        }
+                        isFixed = true;
+                    }
                 }
                 System.out.println("done");
             }
@@ -46,6 +54,16 @@ class Poisoned {
         }
 
         Runtime.getRuntime().halt(0); // the clients' threads would go on
+    }
+
+    /** A consumer of gRPC waits for its long polls, so all consumers stop at the same time. */
+    private static FutureTask<Void> closeInBackground(AutoCloseable consumer) {
+        FutureTask<Void> stop = new FutureTask<>(() -> {
+            consumer.close();
+            return null;
+        });
+        new Thread(stop).start();
+        return stop;
     }
 
     private static AutoCloseable classic(String nameserver, String topic, String group, boolean isOrderly) throws Exception {
