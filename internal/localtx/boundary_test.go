@@ -38,6 +38,22 @@ func TestQueriesNeedNoBegin(t *testing.T) {
 	}
 }
 
+// Other commands get BEGIN, because they would mean something else without it.
+func TestCommandsGetBegin(t *testing.T) {
+	t.Parallel()
+
+	const commits = `CREATE PROCEDURE commits() LANGUAGE plpgsql AS $$ BEGIN INSERT INTO notes VALUES ('half'); COMMIT; END $$`
+	e := pgtest.New(t, pgtest.WithTables(notes+`; `+commits),
+		pgtest.WithProgram("call", pgtest.SQL(t, `CALL commits(); SELECT 1 AS n`)),
+		pgtest.WithProgram("lock", pgtest.SQL(t, `LOCK TABLE notes; SELECT 1 AS n`)))
+
+	pgtest.WantKind(t, e.Store.Run(t.Context(), pgtest.Attempt("lock", "lock", `{}`)), txn.OutcomeCommitted)
+	pgtest.WantKind(t, e.Store.Run(t.Context(), pgtest.Attempt("call", "call", `{}`)), txn.OutcomeFailed)
+	if n := e.Count(`notes`); n != 0 {
+		t.Errorf("got %d notes that the procedure has committed, want 0", n)
+	}
+}
+
 // Without COMMIT too, a request whose connection breaks finds its outcome by its row.
 func TestReplyToQueriesLost(t *testing.T) {
 	t.Parallel()
