@@ -91,13 +91,8 @@ func ceilMillis(at time.Time) int64 {
 // PlainSize returns the size of a message without its message group, and without
 // the properties that only a Sender adds.
 func PlainSize(m *txn.Message) int {
-	b := batchMessage(m)
-	b.Properties = withoutGroup(b.Properties)
+	b := remoting.BatchMessage{UniqKey: m.UniqKey, Properties: withoutGroup(Properties(m)), Body: m.Body}
 	return b.Size()
-}
-
-func batchMessage(m *txn.Message) remoting.BatchMessage {
-	return remoting.BatchMessage{UniqKey: m.UniqKey, Properties: Properties(m), Body: m.Body}
 }
 
 func (s *Sender) batchRequest(list []txn.Message) *remoting.BatchRequest {
@@ -108,9 +103,10 @@ func (s *Sender) batchRequest(list []txn.Message) *remoting.BatchRequest {
 	}
 
 	stamp := s.stampProperties(list[0].Queue.Broker)
+	room := make([][usualPropertyCount]remoting.Property, len(list))
 	for i := range list {
-		b.Messages[i] = batchMessage(&list[i])
-		b.Messages[i].Properties = append(b.Messages[i].Properties, stamp...)
+		properties := append(appendProperties(room[i][:0], &list[i]), stamp...)
+		b.Messages[i] = remoting.BatchMessage{UniqKey: list[i].UniqKey, Properties: properties, Body: list[i].Body}
 	}
 
 	size := 0

@@ -34,14 +34,14 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 
 	request := &submission{
 		Attempt:  txn.Attempt{Kind: kind, Request: r, Via: txn.ViaHalf},
-		original: &r,
+		original: r,
 		metrics:  known.metrics,
 		sizes:    known.sizes,
 	}
 	if err := complete(&request.Request, kind); err != nil {
 		return s.ReplayOr(ctx, r, err)
 	}
-	request.Fingerprint = fingerprint.Of(&r, kind) // without defaults, which change with the configuration
+	request.Fingerprint = fingerprint.Of(&request.original, kind) // without defaults, which change with the configuration
 	request.arrivedAt = time.Now()
 
 	pass, err := s.gate.Enter(ctx, known.gateClass)
@@ -113,7 +113,7 @@ func didAllStages(t *txn.Transaction) bool {
 // deadline of each stage. It makes at most one attempt.
 type submission struct {
 	txn.Attempt
-	original  *txn.Request // as the client sent it, without defaults
+	original  txn.Request // as the client sent it, without defaults
 	deadlines stageDeadlines
 	routing   lazyDeadline // the context of the stage route
 	// A half message was sent, or the local transaction began: a client that
@@ -125,6 +125,7 @@ type submission struct {
 	sizes        *provenSize
 
 	flight     flight          // used if the request leads
+	running    runningAttempt  // used if the attempt runs beside a lookup
 	check      *idCheck        // nil: the id is known to be new
 	unfinished <-chan struct{} // closed when an attempt that outlasts the answer ends; nil: there is none
 

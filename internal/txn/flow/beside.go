@@ -24,18 +24,14 @@ func (s *Service) attemptBesideLookup(ctx context.Context, r *submission) (*txn.
 		defer cancel()
 	}
 
-	attempt := &runningAttempt{
-		check: idCheck{done: make(chan struct{})},
-		done:  make(chan struct{}),
-		err:   errGoroutineEnded,
-	}
-	check := &attempt.check
+	attempt, check := &r.running, &r.running.check
+	check.done = make(chan struct{})
 	r.check = check
 	if r.Kind.Local == txn.LocalHandler {
 		s.startLookup(ctx, r)
 	}
 
-	s.startAttempt(ctx, r, attempt)
+	s.startAttempt(ctx, r)
 	if s.awaitEither(ctx, r, attempt) {
 		r.unfinished = attempt.done
 		return s.replay(ctx, r, check.earlier, nil)
@@ -115,14 +111,21 @@ type runningAttempt struct {
 	err         error
 }
 
-func (s *Service) startAttempt(ctx context.Context, r *submission, attempt *runningAttempt) {
-	s.background.Go(func() {
+// startAttempt starts r.running.
+func (s *Service) startAttempt(ctx context.Context, r *submission) {
+	attempt := &r.running
+	attempt.done = make(chan struct{})
+	attempt.err = errGoroutineEnded
+
+	s.background.Add(1)
+	go func() {
+		defer s.background.Done()
 		defer close(attempt.done)
 		defer recoverInto(&attempt.err)
 
 		growStack()
 		attempt.transaction, attempt.err = s.attempt(ctx, r)
-	})
+	}()
 }
 
 // growStack gives a new goroutine the stack that an attempt needs. The runtime

@@ -49,7 +49,7 @@ func (s *Service) replay(
 	}
 
 	r.metOtherKind.Store(earlier.Kind != r.Kind.Name)
-	meant := *r.original
+	meant := r.original
 	meant.Kind, err = s.meantKind(ctx, &meant, earlier)
 	if err != nil {
 		return nil, err
