@@ -240,4 +240,4 @@ func WriteTransaction(w http.ResponseWriter, r *http.Request, status int, t *txn
 
 // TypicalSize is the size of a buffer that holds most transactions without
 // their results, in bytes.
-const TypicalSize = 576
+const TypicalSize = 640
