@@ -1,6 +1,6 @@
 // Package certs loads TLS certificates: those of the service, which it reloads
 // when their files change, and those for connections to RocketMQ. Of this
-// module, it imports only watch.
+// module, it imports only plaintext and watch.
 package certs
 
 import (
@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"sync/atomic"
 
 	"github.com/txsvc/txsvc/internal/util/plaintext"
@@ -66,7 +67,7 @@ func Open(files Files, log *slog.Logger) (*tls.Config, *watch.Files, error) {
 }
 
 func load(files Files, contents [][]byte) (*tls.Config, error) {
-	pair, err := tls.X509KeyPair(contents[0], contents[1])
+	pair, err := tls.X509KeyPair(pemText(contents[0]), pemText(contents[1]))
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", files.Cert, files.Key, err)
 	}
@@ -80,7 +81,7 @@ func load(files Files, contents [][]byte) (*tls.Config, error) {
 	if files.ClientCA != "" {
 		config.ClientAuth = tls.RequireAndVerifyClientCert
 		config.ClientCAs = x509.NewCertPool()
-		if !config.ClientCAs.AppendCertsFromPEM(contents[2]) {
+		if !config.ClientCAs.AppendCertsFromPEM(pemText(contents[2])) {
 			return nil, fmt.Errorf("%s: has no certificate", files.ClientCA)
 		}
 	}
@@ -92,13 +93,13 @@ func load(files Files, contents [][]byte) (*tls.Config, error) {
 // certificates are issued by the authorities in the file roots. cert and key
 // name the client's own certificate, or are empty.
 func Client(roots, cert, key string) (*tls.Config, error) {
-	text, err := plaintext.ReadFile(roots)
+	text, err := os.ReadFile(roots) //nolint:gosec // the operator names it
 	if err != nil {
 		return nil, err //nolint:wrapcheck // the error already names the file
 	}
 
 	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
-	if !config.RootCAs.AppendCertsFromPEM(text) {
+	if !config.RootCAs.AppendCertsFromPEM(pemText(text)) {
 		return nil, fmt.Errorf("%s: has no certificate", roots)
 	}
 
@@ -116,11 +117,21 @@ func Client(roots, cert, key string) (*tls.Config, error) {
 }
 
 func loadPair(certPath, keyPath string) (tls.Certificate, error) {
-	cert, certErr := plaintext.ReadFile(certPath)
-	key, keyErr := plaintext.ReadFile(keyPath)
+	cert, certErr := os.ReadFile(certPath) //nolint:gosec // the operator names it
+	key, keyErr := os.ReadFile(keyPath)    //nolint:gosec // the operator names it
 	if err := cmp.Or(certErr, keyErr); err != nil {
 		return tls.Certificate{}, err
 	}
 
-	return tls.X509KeyPair(cert, key)
+	return tls.X509KeyPair(pemText(cert), pemText(key))
+}
+
+// pemText decodes a file, unless it is no text. PEM allows any bytes around its
+// blocks, such as the names in Latin-1 that openssl pkcs12 writes.
+func pemText(file []byte) []byte {
+	if text, err := plaintext.UTF8(file); err == nil {
+		return text
+	}
+
+	return file
 }

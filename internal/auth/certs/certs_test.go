@@ -214,6 +214,35 @@ func TestClientsNeedACertificate(t *testing.T) {
 	})
 }
 
+// PEM allows any bytes around its blocks, and editors on Windows add a byte order mark.
+func TestEncodingsOfFiles(t *testing.T) {
+	issuer := ca.New(t)
+	pair := issuer.Issue(t, "a")
+
+	for name, form := range map[string]string{
+		"Latin-1 from openssl pkcs12": "Bag Attributes\n    friendlyName: M\xfcller\n%s",
+		"a zero at the end":           "%s\x00",
+		"a byte order mark":           "\ufeff%s",
+	} {
+		s := &testServer{t: t, dir: t.TempDir()}
+		files := certs.Files{
+			Cert:     s.write("cert", fmt.Appendf(nil, form, pair.Cert)),
+			Key:      s.write("key", fmt.Appendf(nil, form, pair.Key)),
+			ClientCA: s.write("ca", fmt.Appendf(nil, form, issuer.PEM)),
+		}
+
+		server, _, err := certs.Open(files, slog.New(slog.DiscardHandler))
+		if err != nil || !server.ClientCAs.Equal(issuer.Pool()) || len(server.Certificates) != 1 {
+			t.Errorf("%s: the server lacks a certificate (%v)", name, err)
+		}
+
+		client, err := certs.Client(files.ClientCA, files.Cert, files.Key)
+		if err != nil || !client.RootCAs.Equal(issuer.Pool()) || len(client.Certificates) != 1 {
+			t.Errorf("%s: the client lacks a certificate (%v)", name, err)
+		}
+	}
+}
+
 func TestFilesAreChecked(t *testing.T) {
 	issuer := ca.New(t)
 	s := &testServer{t: t, dir: t.TempDir()}

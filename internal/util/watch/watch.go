@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/util/pause"
-	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 const (
@@ -113,16 +112,11 @@ func readFile(path string) ([]byte, error) {
 	}
 	defer file.Close()
 
-	limited := &io.LimitedReader{R: file, N: maxFileSize + 1}
-	text, err := plaintext.Read(limited)
-	switch {
-	case limited.N == 0:
+	text, err := io.ReadAll(io.LimitReader(file, maxFileSize+1))
+	if err == nil && len(text) > maxFileSize {
 		return nil, fmt.Errorf("%s is larger than %d bytes", path, maxFileSize)
-	case err != nil:
-		return nil, fmt.Errorf("%s:%w", path, err)
 	}
-
-	return text, nil
+	return text, err
 }
 
 func equalTexts(a, b [][]byte) bool { return slices.EqualFunc(a, b, bytes.Equal) }
