@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 
@@ -17,20 +18,39 @@ type completionCommand struct {
 
 // Run prints the script that makes the shell ask this program for completions.
 func (c *completionCommand) Run(command *kong.Context, out output) error {
-	var script strings.Builder
-	command.Stdout = &script
+	name := filepath.Base(os.Args[0]) // a user's own program has another name
+
+	var printed strings.Builder
+	command.Stdout = &printed
 	command.Exit = func(int) {}
-	command.Model.Name = filepath.Base(os.Args[0]) // a user's own program has another name
+	command.Model.Name = name
 
 	if err := (&kongcompletion.Completion{Shell: c.Shell, Code: true}).Run(command); err != nil {
 		return err
 	}
 
-	if out.json {
-		return writeJSON(out.stdout, map[string]string{"script": script.String()})
+	script := byName(printed.String(), name)
+	if c.Shell == "fish" { // the other shells offer file names if there is no other word
+		script += fmt.Sprintf("complete -F -c %s -n 'not count (__complete_%[1]s) >/dev/null'\n", name)
 	}
-	_, err := fmt.Fprint(out.stdout, script.String())
+
+	if out.json {
+		return writeJSON(out.stdout, map[string]string{"script": script})
+	}
+	_, err := fmt.Fprint(out.stdout, script)
 	return err
+}
+
+// byName lets a script call this program by its name, if PATH has that name. The
+// library writes the file's path, which it does not quote, and which an upgrade
+// can change.
+func byName(script, name string) string {
+	path, pathErr := os.Executable()
+	if _, err := exec.LookPath(name); err != nil || pathErr != nil {
+		return script
+	}
+
+	return strings.ReplaceAll(script, path, name)
 }
 
 // completeLine prints the words that can end a command line, if a shell has
