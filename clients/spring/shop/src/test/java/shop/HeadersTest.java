@@ -117,7 +117,7 @@ class HeadersTest {
 
               String stored =
                   "select uniq_key || traceparent from txsvc.published"
-                      + " where shard_key = 'list' order by n";
+                      + " where shard_key = 'list' order by seq";
               assertThat(new JdbcTemplate(counting).queryForList(stored, String.class))
                   .isEqualTo(IntStream.range(0, 500).mapToObj(n -> ids.get(n) + "t" + n).toList());
             });
