@@ -88,7 +88,8 @@ func Refuses(err error) bool {
 // queryPublish looks for functions that the owner of their caller may not run.
 const queryPublish = `SELECT EXISTS (SELECT FROM pg_catalog.pg_proc caller, pg_catalog.pg_proc called
 	WHERE caller.proname IN ('publish_as', 'schedule_as', 'cancel_as') AND caller.pronamespace = to_regnamespace('txsvc')
-		AND called.proname IN ('admit', 'apply_binding', 'check_message', 'is_own_message', 'is_plain_call', 'reuse_id')
+		AND called.proname IN ('admit', 'apply_binding', 'check_message', 'claim_id', 'fingerprint', 'has_plain_fields',
+			'is_own_message', 'is_plain_call', 'is_utf8', 'may_publish', 'needs_claim', 'reuse_id', 'trace_context')
 		AND called.pronamespace = caller.pronamespace
 		AND NOT has_function_privilege(caller.proowner, called.oid, 'EXECUTE'))`
 

@@ -17,11 +17,12 @@ func TestMixedOwners(t *testing.T) {
 	service := e2e.GrantRoles(e).Service
 	s := e.Start("TXSVC_DATABASE_URL=" + service).Ready()
 
-	e.Exec(`ALTER FUNCTION txsvc.admit OWNER TO CURRENT_USER`)
+	e.Exec(`ALTER FUNCTION txsvc.is_plain_call OWNER TO CURRENT_USER`)
 	e2e.WantDenied(t, service, `SELECT txsvc.publish('`+e.Topic+`', 'k', 'x')`)
 	s.AwaitDegraded("publish", "run txsvc migrate up as an administrator")
-	if _, got := e2e.RunDoctor(e, "TXSVC_DATABASE_URL="+service); !e2e.HasFinding(got, "problem", "rights", "txsvc.admit") {
-		t.Errorf("got %+v, want a problem with txsvc.admit", got)
+	_, got := e2e.RunDoctor(e, "TXSVC_DATABASE_URL="+service)
+	if !e2e.HasFinding(got, "problem", "rights", "txsvc.is_plain_call") {
+		t.Errorf("got %+v, want a problem with txsvc.is_plain_call", got)
 	}
 
 	if out, err := servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + e.DatabaseURL}, "migrate", "up"); err != nil {
