@@ -86,7 +86,7 @@ const selectOpen = `SELECT coalesce(string_agg(virtualxid, ' '), ''),
 // because any of them can call txsvc.publish later. It takes no lock. It returns
 // at once if nobody can publish, because no topic is declared.
 func awaitOpenTransactions(ctx context.Context, as logins, notify func(string)) error {
-	if hasTopics, err := hasTopics(ctx, as.owner); err != nil || !hasTopics {
+	if found, err := hasTopics(ctx, as.owner); err != nil || !found {
 		return err
 	}
 

@@ -103,9 +103,10 @@ CREATE TABLE txsvc.brokers (
 CREATE TABLE txsvc.cursor_key (
     only_row boolean NOT NULL DEFAULT true,
     key bytea NOT NULL,
-    CONSTRAINT cursor_key_pkey PRIMARY KEY (only_row),
-    CONSTRAINT cursor_key_only_row_check CHECK (only_row)
+    CONSTRAINT cursor_key_only_row_check CHECK (only_row),
+    CONSTRAINT cursor_key_only_row_key UNIQUE (only_row)
 );
+ALTER TABLE txsvc.cursor_key REPLICA IDENTITY FULL;
 
 CREATE TABLE txsvc.dead_letter_queues (
     consumer_group text COLLATE "C" NOT NULL,

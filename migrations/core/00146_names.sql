@@ -4,8 +4,8 @@
 -- Only the catalog changes.
 
 -- These locks stop no publisher. Waiting for them cancels an autovacuum.
-LOCK TABLE txsvc.topics, txsvc.published, txsvc.transactions, txsvc.held_lines, txsvc.senders, txsvc.producers
-    IN SHARE UPDATE EXCLUSIVE MODE;
+LOCK TABLE txsvc.topics, txsvc.published, txsvc.transactions, txsvc.held_lines, txsvc.senders, txsvc.producers,
+    txsvc.cursor_key IN SHARE UPDATE EXCLUSIVE MODE;
 
 -- Close the gate of migration 145. Calls wait for less than the second after which
 -- PostgreSQL looks for deadlocks, and may then fail one of them.
@@ -26,6 +26,10 @@ ALTER TABLE txsvc.held_lines RENAME TO held_keys;
 ALTER INDEX txsvc.held_lines_pkey RENAME TO held_keys_pkey;
 ALTER INDEX IF EXISTS txsvc.published_lines RENAME TO published_keys;
 ALTER INDEX IF EXISTS txsvc.transactions_lines RENAME TO transactions_keys;
+
+-- A replica of an earlier release may still start by mistake, and some of its statements
+-- would work. From schema 116 on, it stays passive if this table has no primary key.
+ALTER TABLE txsvc.cursor_key DROP CONSTRAINT cursor_key_pkey, ADD UNIQUE (only_row), REPLICA IDENTITY FULL;
 
 -- PostgreSQL cannot rename a parameter, so these two are created again.
 ALTER FUNCTION txsvc.message_id RENAME TO old_message_id;

@@ -29,7 +29,7 @@ const HiddenTTL = 10 * time.Minute
 // only reads, for example to share API keys between regions.
 var (
 	writtenTables = []string{
-		"activity", "audit", "backlog", "brokers", "cursor_key", "dead_letter_queues", "dead_letters",
+		"activity", "audit", "backlog", "brokers", "dead_letter_queues", "dead_letters",
 		"held_keys", "history", "known_queues", "losses", "prepared", "producers", "published", "receipts",
 		"retention", "retired_brokers", "sending", "topic_queues", "topics", "transactions", "visible",
 	}
