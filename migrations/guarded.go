@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pressly/goose/v3"
+
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -26,19 +28,14 @@ func applyMissing(ctx context.Context, as logins, set Set, notify func(string)) 
 		return err
 	}
 
-	// Without the wait, each attempt would stop all publishers until it has given
-	// up on a long transaction.
+	if set == Core {
+		if err := prepareLanguageChange(ctx, as, provider, notify); err != nil {
+			return err
+		}
+	}
 	for _, version := range guarded {
 		for _, target := range []int64{version - 1, version} {
-			err := retryOnLockTimeout(ctx, as.user, notify, func() error {
-				if err := awaitOpenTransactions(ctx, as, notify); err != nil {
-					return err
-				}
-
-				_, err := provider.UpTo(ctx, target)
-				return err
-			})
-			if err != nil {
+			if err := applyBesidePublishers(ctx, as, provider, target, notify); err != nil {
 				return err
 			}
 		}
@@ -46,6 +43,22 @@ func applyMissing(ctx context.Context, as logins, set Set, notify func(string)) 
 
 	return retryOnLockTimeout(ctx, as.user, notify, func() error {
 		_, err := provider.Up(ctx)
+		return err
+	})
+}
+
+// applyBesidePublishers applies the migrations up to a version. Each attempt first waits
+// for the open transactions. Otherwise it would stop all publishers until it has
+// given up on a long one.
+func applyBesidePublishers(
+	ctx context.Context, as logins, provider *goose.Provider, version int64, notify func(string),
+) error {
+	return retryOnLockTimeout(ctx, as.user, notify, func() error {
+		if err := awaitOpenTransactions(ctx, as, notify); err != nil {
+			return err
+		}
+
+		_, err := provider.UpTo(ctx, version)
 		return err
 	})
 }

@@ -49,6 +49,45 @@ func (s site) upInBackground() (notices <-chan string, done <-chan error) {
 	return told, result
 }
 
+// hold takes an advisory lock until release is called.
+func (s site) hold(lock int) (release func()) {
+	s.t.Helper()
+	conn := connect(s.t, s.url)
+	if _, err := conn.Exec(s.t.Context(), `SELECT pg_advisory_lock($1)`, lock); err != nil {
+		s.t.Fatal(err)
+	}
+
+	return func() { _ = conn.Close(s.t.Context()) }
+}
+
+// haltAfter halts a migration after a command, until release is called.
+func (s site) haltAfter(command string) (release func()) {
+	s.t.Helper()
+	execSQL(s.t, s.url, `CREATE FUNCTION public.halt() RETURNS event_trigger LANGUAGE plpgsql SET lock_timeout = 0
+			AS 'BEGIN PERFORM pg_advisory_xact_lock(1); END';
+		CREATE EVENT TRIGGER halt ON ddl_command_end WHEN TAG IN ('`+command+`') EXECUTE FUNCTION public.halt()`)
+
+	return s.hold(1)
+}
+
+// awaitBlocked waits until a number of sessions wait for locks of one type.
+func (s site) awaitBlocked(lockType string, sessions int) {
+	s.t.Helper()
+	s.await(fmt.Sprintf(`SELECT count(*) = %d FROM pg_stat_activity
+		WHERE datname = current_database() AND wait_event = '%s'`, sessions, lockType))
+}
+
+// await waits until a query returns true.
+func (s site) await(query string) {
+	s.t.Helper()
+	conn := connect(s.t, s.url)
+	defer conn.Close(s.t.Context())
+
+	await.True(s.t, waitTimeout, query, func() (ok bool) {
+		return conn.QueryRow(s.t.Context(), query).Scan(&ok) == nil && ok
+	})
+}
+
 // calls has a statement for each function of publishers. Each returns true.
 var calls = []string{
 	`SELECT txsvc.publish('ordered', $1, 'x', id => $1) = $1`,
@@ -142,26 +181,9 @@ func TestCallsCrossTheGate(t *testing.T) {
 	s := newShop(t, gateSchema)
 	waiting, late := s.newCallers(), s.newCallers()
 
-	admin := connect(t, s.url)
-	_, err := admin.Exec(t.Context(), `SELECT pg_advisory_lock(1);
-		CREATE FUNCTION public.halt() RETURNS event_trigger LANGUAGE plpgsql SET lock_timeout = 0
-			AS 'BEGIN PERFORM pg_advisory_xact_lock(1); END';
-		CREATE EVENT TRIGGER halt ON ddl_command_end WHEN TAG IN ('DROP FUNCTION') EXECUTE FUNCTION public.halt()`)
-	if err != nil {
-		t.Fatal(err)
-	}
-	awaitBlocked := func(event string, want int) {
-		t.Helper()
-		await.True(t, waitTimeout, "sessions that wait for a lock", func() bool {
-			var got int
-			err := admin.QueryRow(t.Context(), `SELECT count(*) FROM pg_stat_activity
-				WHERE datname = current_database() AND wait_event = $1`, event).Scan(&got)
-			return err == nil && got == want
-		})
-	}
-
+	release := s.haltAfter("DROP FUNCTION")
 	_, done := s.upInBackground()
-	awaitBlocked("advisory", 1)
+	s.awaitBlocked("advisory", 1)
 
 	var running errgroup.Group
 	for _, c := range waiting {
@@ -170,11 +192,9 @@ func TestCallsCrossTheGate(t *testing.T) {
 	for _, c := range late {
 		c.exec(`BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1`)
 	}
-	awaitBlocked("relation", len(waiting))
+	s.awaitBlocked("relation", len(waiting))
 
-	if _, err := admin.Exec(t.Context(), `SELECT pg_advisory_unlock(1)`); err != nil {
-		t.Fatal(err)
-	}
+	release()
 	if err := running.Wait(); err != nil {
 		t.Errorf("a waiting call: %v", err)
 	}
@@ -188,6 +208,43 @@ func TestCallsCrossTheGate(t *testing.T) {
 	if err := receive(t, done, "end of the migration"); err != nil {
 		t.Error(err)
 	}
+}
+
+// A statement publishes one row before migration 108 changes the language of
+// txsvc.publish, and one row after it.
+func TestStatementCrossesLanguageChange(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 101)
+	releaseMigration := s.haltAfter("CREATE DOMAIN")
+	releaseStatement := s.hold(2)
+
+	_, done := s.upInBackground()
+	s.awaitBlocked("advisory", 1)
+
+	conn := connect(t, s.as("publisher"))
+	var running errgroup.Group
+	running.Go(func() error {
+		// The search for an unknown table makes the session read the changes of the catalog.
+		_, err := conn.Exec(t.Context(), `SELECT txsvc.publish('ordered', n::text, 'x'), pg_advisory_xact_lock(2),
+			to_regclass('unknown' || n) FROM generate_series(1, 2) AS n`)
+		return err
+	})
+	s.awaitBlocked("advisory", 2)
+
+	releaseMigration()
+	s.await(`SELECT max(version_id) >= 108 FROM txsvc.migrations_core`)
+	releaseStatement()
+
+	if err := running.Wait(); err != nil {
+		t.Error(err)
+	}
+	if err := receive(t, done, "end of the migration"); err != nil {
+		t.Fatal(err)
+	}
+
+	execSQL(t, s.as("publisher"), `SELECT txsvc.publish('plain', 'k', 'x'::bytea)`)
+	execSQL(t, s.url, `DO $$ BEGIN ASSERT NOT EXISTS (SELECT FROM pg_proc WHERE proname = 'old_publish'
+		OR proname = 'publish' AND has_function_privilege('public', oid, 'EXECUTE')); END $$`)
 }
 
 // Applications publish throughout an upgrade from each release that lets them. This

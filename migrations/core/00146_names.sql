@@ -1102,3 +1102,6 @@ END $$;
 
 DROP FUNCTION txsvc.take_line, txsvc.try_lines, txsvc.line_lock, txsvc.hold_line_by_row, txsvc.insert_held_line,
     txsvc.swap_cancel_note, txsvc.old_message_id, txsvc.old_require_new_id;
+
+-- "txsvc migrate up" may have left this function before migration 108.
+DROP FUNCTION IF EXISTS txsvc.old_publish;
