@@ -56,7 +56,13 @@ type reconcileResult struct {
 	Resent, Unsent              int64
 	Doubled, Expired, Unchecked int64
 	Unreadable                  []string
-	Groups                      []txn.GroupAhead
+	Groups                      []groupAhead
+}
+
+type groupAhead struct {
+	Group, Topic, Command string
+	Queue                 txn.Queue
+	Offset, Cut           int64
 }
 
 // addLine prints one line of the schema ReconciliationLine. It is safe for
@@ -166,7 +172,7 @@ func (r *reconcileResult) text(repair bool) string {
 
 	for _, g := range r.Groups {
 		printIf(true, "group ahead:  %s was at offset %d of %s %s:%d, which was cut at %d",
-			g.Group, g.Offset, g.Topic, g.Queue.Broker, g.Queue.ID, g.TruncationOffset)
+			g.Group, g.Offset, g.Topic, g.Queue.Broker, g.Queue.ID, g.Cut)
 		printIf(g.Command != "", "              %s", g.Command)
 	}
 	printIf(len(r.Groups) > 0, "              Such a group can skip messages. Reset its offset to the cut with "+
