@@ -21,7 +21,7 @@ const beginReadCommitted = `BEGIN ISOLATION LEVEL READ COMMITTED`
 // the settings: calls of set_config, with commas between, or "". A pooled session
 // that needs a reset saves its settings first.
 func (r *run) queueCheckedBegin(queries *pgx.Batch, settings string) {
-	check, args := rows.RequireNewID(r.attempt.Request.ID)
+	check, args := rows.RequireNewID(r.attempt.Request.ID, r.session.Pooled())
 	checksWithin := r.attempt.MayRepeat && !r.hasSnapshot() && !r.task.SetsMode
 
 	if r.attempt.MayRepeat && !checksWithin {

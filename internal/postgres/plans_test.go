@@ -89,7 +89,7 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 					return err
 				}},
 				{"checking an id", func() error {
-					check, args := rows.RequireNewID("0123456789ABCDEF0123456789ABCDEF")
+					check, args := rows.RequireNewID("0123456789ABCDEF0123456789ABCDEF", false)
 					_, err := e.Pool.Exec(ctx, check, args...)
 					return err
 				}},

@@ -40,7 +40,7 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 
 	var expiresAt pgtype.Timestamptz
 	for deadline := time.Now().Add(s.db.Timing().ShardKeyTimeout); ; {
-		err = s.db.WriteBatch(ctx, prepareBatch(a, args, &expiresAt))
+		err = s.db.WriteBatch(ctx, s.prepareBatch(a, args, &expiresAt))
 		if !isKeyHeld(err) || !s.awaitKey(ctx, *holds, deadline) {
 			break
 		}
@@ -68,10 +68,10 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 }
 
 // prepareBatch returns the round trip that runs prepare with the arguments.
-func prepareBatch(a *txn.Attempt, args stmt.Args, expiresAt *pgtype.Timestamptz) *pgx.Batch {
+func (s *Decisions) prepareBatch(a *txn.Attempt, args stmt.Args, expiresAt *pgtype.Timestamptz) *pgx.Batch {
 	batch := &pgx.Batch{}
 	if a.MayRepeat {
-		check, checkArgs := rows.RequireNewID(a.Request.ID)
+		check, checkArgs := rows.RequireNewID(a.Request.ID, s.db.Pool().IsPooled())
 		batch.Queue(check, checkArgs...)
 	}
 	batch.Queue(prepare, args).QueryRow(func(row pgx.Row) error { return row.Scan(expiresAt) })

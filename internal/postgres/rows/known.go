@@ -30,11 +30,18 @@ var requireNewRow = stmt.New(`SELECT txsvc.refuse_repeat(ctid) FROM txsvc.transa
 // RequireNewID returns a query that fails if the id has an answer; see IsTaken.
 // PostgreSQL then skips the rest of the round trip. The query has one column, and
 // returns at most one row.
-func RequireNewID(id string) (sql string, args []any) {
-	if seq, ok := seqOf(id); ok {
+//
+// A pooled session plans each statement again, so it calls the function, which
+// keeps its plans.
+func RequireNewID(id string, pooled bool) (sql string, args []any) {
+	switch seq, ok := seqOf(id); {
+	case ok:
 		return requireNewID, []any{id, seq}
+	case pooled:
+		return requireNewID, []any{id, nil}
+	default:
+		return requireNewRow, []any{id}
 	}
-	return requireNewRow, []any{id}
 }
 
 // RequireNewIDText is RequireNewID for a round trip without prepared statements.

@@ -53,7 +53,7 @@ func TestCheckOfAnIDIsPlannedOnceWithTheIndex(t *testing.T) {
 	const calls = 10
 	e := pgtest.New(t)
 	e.Exec(`VACUUM ANALYZE txsvc.transactions`)
-	check, args := rows.RequireNewID("tx-1")
+	check, args := rows.RequireNewID("tx-1", false)
 
 	tx, err := e.Pool.Begin(t.Context())
 	if err != nil {
