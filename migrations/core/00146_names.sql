@@ -241,6 +241,255 @@ DROP FUNCTION IF EXISTS txsvc.check_tenant(text,text);
 DROP FUNCTION IF EXISTS txsvc.free_cancelled_id(name,text);
 
 -- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.cancel_as(caller txsvc.caller, id text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_variable
+DECLARE
+    tenants text[] := ARRAY[nullif(current_setting('txsvc.tenant', true), '')];
+    owner   text;
+    message record;
+BEGIN
+    IF txsvc.may_publish(caller) IS NOT TRUE THEN
+        RAISE EXCEPTION 'txsvc.cancel: the role % may not publish', caller
+            USING ERRCODE = 'insufficient_privilege';
+    END IF;
+
+    -- Without the setting, the tenant depends on the role's bindings and on the message's topic.
+    IF tenants[1] IS NULL THEN
+        tenants := tenants || ARRAY(
+            SELECT p.tenant FROM txsvc.publishers p, to_regrole(quote_ident(p.name)) AS bound
+            WHERE p.tenant IS NOT NULL
+                AND (pg_has_role(caller, bound, 'USAGE') OR pg_has_role(session_user, bound, 'USAGE')));
+    END IF;
+
+    FOREACH owner IN ARRAY tenants LOOP
+        SELECT t.id, t.tenant, t.topic, t.delivery INTO message FROM txsvc.transactions t
+            WHERE t.id = concat(owner || '/', id) AND t.tenant IS NOT DISTINCT FROM owner
+                AND t.deliver_at IS NOT NULL;
+        CONTINUE WHEN NOT FOUND;
+        CONTINUE WHEN NOT txsvc.is_own_message(caller, message.tenant, message.topic);
+
+        -- A repeated cancel only reads the row, so it waits for nobody and fails no other
+        -- transaction. Its marker still frees the id for this transaction; see
+        -- txsvc.claim_id.
+        IF message.delivery = 'none' THEN
+            PERFORM txsvc.swap_cancel_marker(message.id, true);
+            RETURN true;
+        END IF;
+
+        RETURN message.delivery = 'scheduled' AND txsvc.cancel_row(caller, message.id);
+    END LOOP;
+
+    RETURN false;
+END $function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.fingerprint(fields jsonb, body bytea)
+ RETURNS bytea
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT substring(sha256(convert_to(fields::text, 'UTF8') || body) FROM 1 FOR 16)
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION txsvc.fingerprint(jsonb,bytea) FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.grant_publish(publisher name, tenant text, topics text[] DEFAULT NULL::text[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = publisher) THEN
+        RAISE EXCEPTION 'txsvc.grant_publish: there is no role %', publisher
+            USING ERRCODE = 'undefined_object';
+    ELSIF tenant !~ '^[a-z0-9][a-z0-9._-]{0,62}$' THEN
+        RAISE EXCEPTION 'txsvc.grant_publish: tenant must have 1 to 63 characters of a-z 0-9 . _ -, and begin with a letter or digit'
+            USING ERRCODE = 'invalid_parameter_value';
+    ELSIF cardinality(topics) = 0 OR array_position(topics, NULL) IS NOT NULL THEN
+        RAISE EXCEPTION 'txsvc.grant_publish: topics must not be empty or contain null'
+            USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+
+    -- The privilege on the domain marks the role as bound; see txsvc.apply_binding.
+    DELETE FROM txsvc.publishers WHERE name = publisher;
+    IF txsvc.was_bound(publisher) THEN
+        EXECUTE format('REVOKE ALL ON DOMAIN txsvc.bound_publisher FROM %I CASCADE', publisher);
+    END IF;
+
+    IF tenant IS NOT NULL OR topics IS NOT NULL THEN
+        IF has_table_privilege(publisher, 'txsvc.published', 'INSERT') THEN
+            RAISE EXCEPTION 'txsvc.grant_publish: the role % can write the tables of txsvc, so no binding would hold',
+                publisher
+                USING ERRCODE = 'invalid_parameter_value', HINT = 'Give the program a role of its own.';
+        END IF;
+        INSERT INTO txsvc.publishers VALUES (publisher, tenant, topics);
+        EXECUTE format('GRANT USAGE ON DOMAIN txsvc.bound_publisher TO %I WITH GRANT OPTION', publisher);
+        PERFORM txsvc.record_tenant(tenant);
+    END IF;
+
+    PERFORM txsvc.grant_publish(publisher);
+END $function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.key_lock(seed bigint, shard_key text)
+ RETURNS bigint
+ LANGUAGE plpgsql
+ IMMUTABLE STRICT
+AS $function$
+DECLARE
+    bytes bytea := convert_to(shard_key, 'UTF8');
+    high  bigint := seed >> 40;
+    low   bigint := seed;
+BEGIN
+    FOR i IN 0 .. length(bytes) - 1 LOOP
+        low := ((low & 1099511627775) # get_byte(bytes, i)) * 435;
+        high := (high * 435 + low / 435 + (low >> 40)) & 16777215;
+    END LOOP;
+    RETURN (high << 40) | (low & 1099511627775);
+END $function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION txsvc.key_lock(bigint,text) FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.may_publish(caller name)
+ RETURNS boolean
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT has_function_privilege(caller,
+        'txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)'::regprocedure::oid, 'EXECUTE')
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION txsvc.may_publish(name) FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.message_id(origin bytea, seq bigint, utc timestamp without time zone)
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE
+RETURN upper((encode(OVERLAY(OVERLAY(int8send(seq) PLACING oidsend((((date_part('epoch'::text, (utc - date_trunc('month'::text, utc))) * (1000)::double precision))::bigint)::oid) FROM 7 FOR 0) PLACING origin FROM 1 FOR 2), 'hex'::text) COLLATE "C"));
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.record_tenant(owner text)
+ RETURNS void
+ LANGUAGE plpgsql
+ STRICT
+AS $function$
+BEGIN
+    IF owner !~ '^[a-z0-9][a-z0-9._-]*$' OR octet_length(owner) > 63 THEN
+        RAISE EXCEPTION 'txsvc.publish: the setting txsvc.tenant is not the name of a tenant'
+            USING ERRCODE = 'TX027';
+    END IF;
+
+    PERFORM FROM txsvc.tenants t WHERE t.name = owner LIMIT 1;
+    IF NOT FOUND THEN
+        INSERT INTO txsvc.tenants (name) VALUES (owner) ON CONFLICT DO NOTHING;
+    END IF;
+END $function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION txsvc.record_tenant(text) FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.trace_context()
+ RETURNS text
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT CASE WHEN octet_length(current_setting('txsvc.traceparent', true)) BETWEEN 1 AND 255
+            AND current_setting('txsvc.traceparent', true) !~ '[^ -~]'
+        THEN current_setting('txsvc.traceparent', true) END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION txsvc.trace_context() FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.await_key(key bigint)
+ RETURNS boolean
+ LANGUAGE sql
+AS $function$
+    SELECT CASE
+        WHEN pg_catalog.pg_advisory_xact_lock(key) IS NULL THEN false -- never; CASE puts this call first
+        WHEN CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0)
+            THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END
+        THEN txsvc.insert_held_key(key) END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.costly()
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE COST 1e+06
+AS $function$
+BEGIN
+    RETURN true;
+END $function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.lock_key(key bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    locked text := coalesce(pg_catalog.current_setting('txsvc.locked_keys', true), '');
+    entry  text := pg_catalog.lpad(pg_catalog.to_hex(key), 17);
+    unused boolean; -- an assignment costs less than PERFORM
+BEGIN
+    IF pg_catalog.strpos(locked, entry) = 0 THEN
+        IF pg_catalog.octet_length(locked) < 64 * 17 THEN
+            locked := pg_catalog.set_config('txsvc.locked_keys', locked || entry, true);
+        ELSIF txsvc.hold_key_by_row(key) THEN
+            RETURN;
+        END IF;
+    END IF;
+
+    unused := txsvc.await_key(key);
+END $function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.refuse_repeat(found_at tid)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RAISE EXCEPTION 'txsvc: a request is repeated, and gets its stored answer'
+        USING ERRCODE = 'unique_violation', SCHEMA = 'txsvc', TABLE = 'transactions';
+END $function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.require_new_id(wanted text, seq bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+AS $function$
+BEGIN
+    IF seq IS NOT NULL THEN
+        PERFORM txsvc.refuse_repeat(p.ctid) FROM txsvc.published p
+        WHERE p.topic = ANY (ARRAY(SELECT t.name FROM txsvc.topics t ORDER BY t.name)) AND p.seq = require_new_id.seq
+            AND coalesce(p.id, p.uniq_key) = wanted;
+    END IF;
+
+    PERFORM txsvc.refuse_repeat(t.ctid) FROM txsvc.transactions t WHERE t.id = wanted AND NOT t.abandoned;
+END $function$;
+-- +goose StatementEnd
+
+DROP FUNCTION IF EXISTS txsvc.reserve(text,text,text,text,text,text,text[],jsonb,bytea,timestamp with time zone);
+
+-- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.admit(caller name, topic text, shard_key text, body bytea, tag text, keys text[], properties jsonb, selector_arg jsonb, id text, proxied boolean, selector text, binds boolean)
  RETURNS text
  LANGUAGE plpgsql
@@ -303,16 +552,17 @@ BEGIN
         END IF;
     END IF;
 
-    IF length(body) > 4000000 OR getdatabaseencoding() <> 'UTF8'
+    IF length(body) > 4000000 OR NOT txsvc.is_utf8()
             OR octet_length(parent) > 319 OR parent LIKE ANY (E'{%\x01%,%\x02%}') THEN
         PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg, id) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
             PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
 
     IF proxied THEN
+        unused := txsvc.check_id(id); -- the proxy's rules would blame another field
         BEGIN
             unused := txsvc.check_proxied(shard_key, tag, keys, properties,
                 concat(owner || '/', coalesce(id, repeat('0', 32))), parent);
@@ -333,65 +583,19 @@ END $function$;
 REVOKE ALL ON FUNCTION txsvc.admit(name,text,text,bytea,text,text[],jsonb,jsonb,text,boolean,text,boolean) FROM PUBLIC;
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.cancel_as(caller txsvc.caller, id text)
- RETURNS boolean
+CREATE OR REPLACE FUNCTION txsvc.check_id(id text)
+ RETURNS void
  LANGUAGE plpgsql
- SECURITY DEFINER
- SET search_path TO 'pg_catalog', 'pg_temp'
- SET enable_seqscan TO 'off'
- SET jit TO 'off'
+ IMMUTABLE STRICT
 AS $function$
-#variable_conflict use_variable
-DECLARE
-    tenants text[] := ARRAY[nullif(current_setting('txsvc.tenant', true), '')];
-    owner   text;
-    message record;
 BEGIN
-    IF txsvc.may_publish(caller) IS NOT TRUE THEN
-        RAISE EXCEPTION 'txsvc.cancel: the role % may not publish', caller
-            USING ERRCODE = 'insufficient_privilege';
+    IF octet_length(id) > 255 OR id IN ('', '.', '..') OR id ~ '[^!-~]' THEN
+        RAISE EXCEPTION 'txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..'
+            USING ERRCODE = 'TX027';
     END IF;
-
-    -- Without the setting, the tenant depends on the role's bindings and on the message's topic.
-    IF tenants[1] IS NULL THEN
-        tenants := tenants || ARRAY(
-            SELECT p.tenant FROM txsvc.publishers p, to_regrole(quote_ident(p.name)) AS bound
-            WHERE p.tenant IS NOT NULL
-                AND (pg_has_role(caller, bound, 'USAGE') OR pg_has_role(session_user, bound, 'USAGE')));
-    END IF;
-
-    FOREACH owner IN ARRAY tenants LOOP
-        SELECT t.id, t.tenant, t.topic, t.delivery INTO message FROM txsvc.transactions t
-            WHERE t.id = concat(owner || '/', id) AND t.tenant IS NOT DISTINCT FROM owner
-                AND t.deliver_at IS NOT NULL;
-        CONTINUE WHEN NOT FOUND;
-        CONTINUE WHEN NOT txsvc.is_own_message(caller, message.tenant, message.topic);
-
-        -- A repeated cancel only reads the row, so it waits for nobody and fails no other
-        -- transaction. Its marker still frees the id for this transaction; see
-        -- txsvc.claim_id.
-        IF message.delivery = 'none' THEN
-            PERFORM txsvc.swap_cancel_marker(message.id, true);
-            RETURN true;
-        END IF;
-
-        RETURN message.delivery = 'scheduled' AND txsvc.cancel_row(caller, message.id);
-    END LOOP;
-
-    RETURN false;
 END $function$;
 -- +goose StatementEnd
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.cancel_setting(message text)
- RETURNS text
- LANGUAGE sql
- STABLE
-AS $function$
-    SELECT 'txsvc.cancelled_' || (hashtextextended(message COLLATE "C", 0) & 63)::text
-$function$;
--- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.cancel_setting(text) FROM PUBLIC;
+REVOKE ALL ON FUNCTION txsvc.check_id(text) FROM PUBLIC;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.check_message(shard_key text, body bytea, tag text, keys text[], properties jsonb, selector_arg jsonb, id text, parent text)
@@ -469,10 +673,7 @@ BEGIN
     END IF;
 
     IF id IS NOT NULL THEN
-        IF octet_length(id) > 255 OR id IN ('', '.', '..') OR id ~ '[^!-~]' THEN
-            RAISE EXCEPTION 'txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..'
-                USING ERRCODE = 'TX027';
-        END IF;
+        PERFORM txsvc.check_id(id);
     END IF;
 
     IF parent IS NOT NULL THEN
@@ -497,12 +698,16 @@ END $function$;
 REVOKE ALL ON FUNCTION txsvc.check_message(text,bytea,text,text[],jsonb,jsonb,text,text) FROM PUBLIC;
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.claim_id(call text, caller name, owner text, id text, message text)
+CREATE OR REPLACE FUNCTION txsvc.claim_id(call text, caller name, owner text, id text)
  RETURNS void
  LANGUAGE plpgsql
 AS $function$
 #variable_conflict use_variable
+DECLARE
+    message text := concat(owner || '/', id);
 BEGIN
+    PERFORM txsvc.check_id(id);
+
     -- A tenant's ids begin with its name and a slash, so no other id may begin in this way.
     IF owner IS NULL AND id LIKE '%/%' THEN
         IF EXISTS (SELECT FROM txsvc.tenants t WHERE t.name = split_part(id, '/', 1)) THEN
@@ -528,75 +733,24 @@ BEGIN
     END IF;
 END $function$;
 -- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.claim_id(text,name,text,text,text) FROM PUBLIC;
+REVOKE ALL ON FUNCTION txsvc.claim_id(text,name,text,text) FROM PUBLIC;
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.fingerprint(fields jsonb, body bytea)
- RETURNS bytea
- LANGUAGE sql
- STABLE
-AS $function$
-    SELECT substring(sha256(convert_to(fields::text, 'UTF8') || body) FROM 1 FOR 16)
-$function$;
--- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.fingerprint(jsonb,bytea) FROM PUBLIC;
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.grant_publish(publisher name, tenant text, topics text[] DEFAULT NULL::text[])
- RETURNS void
- LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-BEGIN
-    IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = publisher) THEN
-        RAISE EXCEPTION 'txsvc.grant_publish: there is no role %', publisher
-            USING ERRCODE = 'undefined_object';
-    ELSIF tenant !~ '^[a-z0-9][a-z0-9._-]{0,62}$' THEN
-        RAISE EXCEPTION 'txsvc.grant_publish: tenant must have 1 to 63 characters of a-z 0-9 . _ -, and begin with a letter or digit'
-            USING ERRCODE = 'invalid_parameter_value';
-    ELSIF cardinality(topics) = 0 OR array_position(topics, NULL) IS NOT NULL THEN
-        RAISE EXCEPTION 'txsvc.grant_publish: topics must not be empty or contain null'
-            USING ERRCODE = 'invalid_parameter_value';
-    END IF;
-
-    -- The privilege on the domain marks the role as bound; see txsvc.apply_binding.
-    DELETE FROM txsvc.publishers WHERE name = publisher;
-    IF txsvc.was_bound(publisher) THEN
-        EXECUTE format('REVOKE ALL ON DOMAIN txsvc.bound_publisher FROM %I CASCADE', publisher);
-    END IF;
-
-    IF tenant IS NOT NULL OR topics IS NOT NULL THEN
-        IF has_table_privilege(publisher, 'txsvc.published', 'INSERT') THEN
-            RAISE EXCEPTION 'txsvc.grant_publish: the role % can write the tables of txsvc, so no binding would hold',
-                publisher
-                USING ERRCODE = 'invalid_parameter_value', HINT = 'Give the program a role of its own.';
-        END IF;
-        INSERT INTO txsvc.publishers VALUES (publisher, tenant, topics);
-        EXECUTE format('GRANT USAGE ON DOMAIN txsvc.bound_publisher TO %I WITH GRANT OPTION', publisher);
-        PERFORM txsvc.record_tenant(tenant);
-    END IF;
-
-    PERFORM txsvc.grant_publish(publisher);
-END $function$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.has_plain_fields(tag text, keys text[], properties jsonb, selector_arg jsonb, id text)
+CREATE OR REPLACE FUNCTION txsvc.has_plain_fields(tag text, keys text[], properties jsonb, selector_arg jsonb)
  RETURNS boolean
  LANGUAGE sql
  STABLE
 AS $function$
     SELECT (selector_arg IS NOT NULL
-        OR octet_length(tag) > 127 OR octet_length(id) > 255 OR octet_length(array_to_string(keys, '')) > 1000
-        OR id = ANY ('{"",.,..}') OR '' = ANY (keys)
-        OR concat(tag, id, array_to_string(keys, '', ' ')) ~ '[^!-)+-{}~]' -- a null key becomes a space
+        OR octet_length(tag) > 127 OR octet_length(array_to_string(keys, '')) > 1000 OR '' = ANY (keys)
+        OR concat(tag, array_to_string(keys, '', ' ')) ~ '[^!-)+-{}~]' -- a null key becomes a space
         OR jsonb_typeof(properties) <> 'object' OR pg_column_size(properties #> '{}') > 10000
         OR properties @? E'strict $.keyvalue() ? (@.key == "traceparent" || @.value.type() != "string"
             || !(@.key like_regex "^[^_\x01\x02]*[a-z][^\x01\x02]*$" && @.value like_regex "^[^\x01\x02]+$"))'
     ) IS NOT TRUE
 $function$;
 -- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.has_plain_fields(text,text[],jsonb,jsonb,text) FROM PUBLIC;
+REVOKE ALL ON FUNCTION txsvc.has_plain_fields(text,text[],jsonb,jsonb) FROM PUBLIC;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.is_taken_id(caller name, topic text, id text)
@@ -610,74 +764,47 @@ AS $function$
 DECLARE
     -- Without the setting, the tenant depends on the role's bindings.
     tenants text[] := nullif(current_setting('txsvc.tenant', true), '') || ARRAY(SELECT p.tenant FROM txsvc.publishers p);
+    message text;
 BEGIN
     IF id IS NULL OR current_setting('transaction_read_only') = 'on' THEN
         RETURN false;
     END IF;
 
-    PERFORM FROM txsvc.transactions t
+    SELECT t.id INTO message FROM txsvc.transactions t
         WHERE t.id = ANY (ARRAY(SELECT concat(owner || '/', id) FROM unnest(tenants) AS owner))
             AND t.id = concat(t.tenant || '/', id) AND t.kind = 'txsvc.publish' AND t.topic || '' = topic
             AND txsvc.is_own_message(caller, t.tenant, t.topic)
             -- An abandoned row leaves its id free, and so does a cancel in this transaction.
             AND NOT t.abandoned AND (t.cancelled_in = pg_current_xact_id_if_assigned()) IS NOT TRUE
-            AND coalesce(current_setting(txsvc.cancel_setting(t.id), true), '') = ''
         FOR KEY SHARE OF t;
-    RETURN FOUND;
+
+    -- With a marker, the caller raises an error, and its rollback restores the marker.
+    RETURN CASE WHEN FOUND THEN NOT txsvc.swap_cancel_marker(message, false) ELSE false END;
 END $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION txsvc.is_taken_id(name,text,text) FROM PUBLIC;
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.key_lock(seed bigint, shard_key text)
- RETURNS bigint
- LANGUAGE plpgsql
- IMMUTABLE STRICT
-AS $function$
-DECLARE
-    bytes bytea := convert_to(shard_key, 'UTF8');
-    high  bigint := seed >> 40;
-    low   bigint := seed;
-BEGIN
-    FOR i IN 0 .. length(bytes) - 1 LOOP
-        low := ((low & 1099511627775) # get_byte(bytes, i)) * 435;
-        high := (high * 435 + low / 435 + (low >> 40)) & 16777215;
-    END LOOP;
-    RETURN (high << 40) | (low & 1099511627775);
-END $function$;
--- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.key_lock(bigint,text) FROM PUBLIC;
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.may_publish(caller name)
+CREATE OR REPLACE FUNCTION txsvc.is_utf8()
  RETURNS boolean
- LANGUAGE sql
- STABLE
-AS $function$
-    SELECT has_function_privilege(caller,
-        'txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)'::regprocedure::oid, 'EXECUTE')
-$function$;
--- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.may_publish(name) FROM PUBLIC;
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.message_id(origin bytea, seq bigint, utc timestamp without time zone)
- RETURNS text
  LANGUAGE sql
  IMMUTABLE
-RETURN upper((encode(OVERLAY(OVERLAY(int8send(seq) PLACING oidsend((((date_part('epoch'::text, (utc - date_trunc('month'::text, utc))) * (1000)::double precision))::bigint)::oid) FROM 7 FOR 0) PLACING origin FROM 1 FOR 2), 'hex'::text) COLLATE "C"));
+RETURN (getdatabaseencoding() = 'UTF8'::name);
 -- +goose StatementEnd
+REVOKE ALL ON FUNCTION txsvc.is_utf8() FROM PUBLIC;
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.needs_claim(id text, message text)
+CREATE OR REPLACE FUNCTION txsvc.needs_claim(id text)
  RETURNS boolean
  LANGUAGE sql
  STABLE
 AS $function$
-    SELECT id LIKE '%/%' OR octet_length(id) = 32 OR current_setting(txsvc.cancel_setting(message), true) <> ''
+    SELECT id !~ '^[0-~][!-.0-~]*$' -- it may be invalid, or have a slash
+        OR octet_length(id) > 255 OR octet_length(id) = 32
+        OR current_setting('txsvc.has_markers', true) = 'on'
 $function$;
 -- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.needs_claim(text,text) FROM PUBLIC;
+REVOKE ALL ON FUNCTION txsvc.needs_claim(text) FROM PUBLIC;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.publish_as(caller txsvc.caller, topic text, shard_key text, body bytea, tag text, keys text[], properties jsonb, selector_arg jsonb, id text)
@@ -702,6 +829,8 @@ DECLARE
     seq      bigint;
     made     text; -- the generated id
     message  text; -- the id with its tenant, if it differs from made
+    content  bytea;
+    reused   boolean;
     unused   text; -- an assignment costs less than PERFORM
 BEGIN
     SELECT t.ordered, t.asleep, t.key_seed, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
@@ -713,8 +842,8 @@ BEGIN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
         parent := nullif(current_setting('txsvc.parent', true), '');
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg, id) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
             PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
         END IF;
     END IF;
@@ -724,9 +853,9 @@ BEGIN
     END IF;
 
     IF id IS NOT NULL THEN
-        message := concat(owner || '/', id);
-        IF txsvc.needs_claim(id, message) THEN
-            PERFORM txsvc.claim_id('txsvc.publish', caller, owner, id, message);
+        message := id;
+        IF txsvc.needs_claim(id) THEN
+            PERFORM txsvc.claim_id('txsvc.publish', caller, owner, id);
         END IF;
     END IF;
 
@@ -736,16 +865,34 @@ BEGIN
     END IF;
     seq := nextval('txsvc.seq');
     made := txsvc.message_id(origin, seq, at AT TIME ZONE 'UTC');
+    IF owner IS NOT NULL THEN
+        message := owner || '/' || coalesce(id, made);
+    END IF;
 
     -- A chosen id needs a reservation. A retry finds its own, and publishes nothing.
     -- It has no generated id if its topic is gone.
     IF id IS NOT NULL THEN
-        IF NOT txsvc.reserve(message, coalesce(made, ''), owner, topic, shard_key, tag, keys, properties,
-                txsvc.fingerprint(jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg), body), at) THEN
-            RETURN id;
-        END IF;
-    ELSIF owner IS NOT NULL THEN
-        message := owner || '/' || made;
+        content := txsvc.fingerprint(jsonb_build_array(topic, shard_key, tag, keys, properties, selector_arg), body);
+        LOOP
+            INSERT INTO txsvc.transactions (
+                    id, kind, state, delivery, tenant, topic, shard_key,
+                    tag, keys, properties, fingerprint,
+                    broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
+                    created_at, decided_at, outbox)
+                VALUES (
+                    message, 'txsvc.publish', 'committed', 'pending', owner, topic, shard_key,
+                    coalesce(tag, ''), keys, properties, content,
+                    '', -1, '', '', coalesce(made, ''), -1, -1,
+                    at, at, true)
+                ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
+            EXIT WHEN FOUND;
+
+            reused := txsvc.reuse_id(message, made, owner, topic, shard_key, tag, keys, properties, content, at);
+            EXIT WHEN reused;
+            IF NOT reused THEN
+                RETURN id;
+            END IF;
+        END LOOP;
     END IF;
 
     INSERT INTO txsvc.published (
@@ -765,77 +912,41 @@ END $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.record_tenant(owner text)
- RETURNS void
- LANGUAGE plpgsql
- STRICT
-AS $function$
-BEGIN
-    IF owner !~ '^[a-z0-9][a-z0-9._-]*$' OR octet_length(owner) > 63 THEN
-        RAISE EXCEPTION 'txsvc.publish: the setting txsvc.tenant is not the name of a tenant'
-            USING ERRCODE = 'TX027';
-    END IF;
-
-    PERFORM FROM txsvc.tenants t WHERE t.name = owner LIMIT 1;
-    IF NOT FOUND THEN
-        INSERT INTO txsvc.tenants (name) VALUES (owner) ON CONFLICT DO NOTHING;
-    END IF;
-END $function$;
--- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.record_tenant(text) FROM PUBLIC;
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.reserve(message text, uniq_key text, owner text, topic text, shard_key text, tag text, keys text[], properties jsonb, content bytea, at timestamp with time zone)
+CREATE OR REPLACE FUNCTION txsvc.reuse_id(message text, uniq_key text, owner text, topic text, shard_key text, tag text, keys text[], properties jsonb, content bytea, at timestamp with time zone)
  RETURNS boolean
  LANGUAGE plpgsql
 AS $function$
 #variable_conflict use_column
 DECLARE
-    known record;
+    is_retry boolean;
 BEGIN
-    -- ON CONFLICT DO UPDATE would lock the row of a repeated message until the caller
-    -- ends, and so hold up its whole topic.
-    LOOP
-        INSERT INTO txsvc.transactions (
-                id, kind, state, delivery, tenant, topic, shard_key,
-                tag, keys, properties, fingerprint,
-                broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset,
-                created_at, decided_at, outbox)
-            VALUES (
-                message, 'txsvc.publish', 'committed', 'pending', reserve.owner, reserve.topic, reserve.shard_key,
-                coalesce(reserve.tag, ''), reserve.keys, reserve.properties, reserve.content,
-                '', -1, '', '', reserve.uniq_key, -1, -1,
-                reserve.at, reserve.at, true)
-            ON CONFLICT (id) DO NOTHING;
-        EXIT WHEN FOUND;
+    -- The message replaces an abandoned row, or one that this transaction has
+    -- cancelled. Half messages that the old row has fenced stay fenced.
+    UPDATE txsvc.transactions t
+        SET kind = 'txsvc.publish', state = 'committed', delivery = 'pending',
+            tenant = reuse_id.owner, topic = reuse_id.topic, shard_key = reuse_id.shard_key,
+            tag = coalesce(reuse_id.tag, ''), keys = reuse_id.keys, properties = reuse_id.properties,
+            fingerprint = reuse_id.content,
+            broker = '', queue_id = -1, uniq_key = reuse_id.uniq_key, commit_log_offset = -1, queue_offset = -1,
+            created_at = reuse_id.at, decided_at = reuse_id.at, outbox = true,
+            abandoned = false, cancelled_in = NULL, deliver_at = NULL, requested_at = NULL,
+            parent = NULL, body = NULL, ordered = false, attempts = 0, resent_at = NULL
+        WHERE t.id = message AND (t.abandoned OR t.cancelled_in = pg_current_xact_id_if_assigned());
+    IF FOUND THEN
+        RETURN true;
+    END IF;
 
-        -- The message replaces an abandoned row, or one that this transaction has
-        -- cancelled. Half messages that the old row has fenced stay fenced.
-        UPDATE txsvc.transactions t
-            SET kind = 'txsvc.publish', state = 'committed', delivery = 'pending',
-                tenant = reserve.owner, topic = reserve.topic, shard_key = reserve.shard_key,
-                tag = coalesce(reserve.tag, ''), keys = reserve.keys, properties = reserve.properties,
-                fingerprint = reserve.content,
-                broker = '', queue_id = -1, uniq_key = reserve.uniq_key, commit_log_offset = -1, queue_offset = -1,
-                created_at = reserve.at, decided_at = reserve.at, outbox = true,
-                abandoned = false, cancelled_in = NULL, deliver_at = NULL, requested_at = NULL,
-                parent = NULL, body = NULL, ordered = false, attempts = 0, resent_at = NULL
-            WHERE t.id = message AND (t.abandoned OR t.cancelled_in = pg_current_xact_id_if_assigned());
-        EXIT WHEN FOUND;
-
-        -- The id is taken, by this message or by another.
-        SELECT t.kind, t.fingerprint INTO known FROM txsvc.transactions t WHERE t.id = message;
-        CONTINUE WHEN NOT FOUND; -- retention has just removed the row
-        IF known.kind = 'txsvc.publish' AND known.fingerprint = content THEN
-            RETURN false;
-        END IF;
+    SELECT (t.kind = 'txsvc.publish' AND t.fingerprint = content) IS TRUE INTO is_retry
+        FROM txsvc.transactions t WHERE t.id = message;
+    IF NOT is_retry THEN
         RAISE EXCEPTION 'txsvc.publish: id belongs to another message or transaction already'
             USING ERRCODE = 'TX028';
-    END LOOP;
+    END IF;
 
-    RETURN true;
+    RETURN NOT is_retry;
 END $function$;
 -- +goose StatementEnd
+REVOKE ALL ON FUNCTION txsvc.reuse_id(text,text,text,text,text,text,text[],jsonb,bytea,timestamp with time zone) FROM PUBLIC;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.schedule_as(caller txsvc.caller, topic text, shard_key text, body bytea, deliver_at timestamp with time zone, tag text, keys text[], properties jsonb, selector_arg jsonb, id text)
@@ -849,8 +960,7 @@ AS $function$
 #variable_conflict use_variable
 DECLARE
     at       timestamptz := clock_timestamp();
-    -- The requested time, if it has passed. The API cannot show times before the year 1.
-    past     timestamptz := CASE WHEN deliver_at < at THEN greatest(deliver_at, '0001-01-02Z') END;
+    past     timestamptz; -- the requested time, if it has passed
     notifies boolean;
     origin   bytea;
     proxied  boolean;
@@ -862,6 +972,7 @@ DECLARE
     seq      bigint;
     message  text; -- the id with its tenant
     content  bytea;
+    reused   boolean;
     outcome  text;
 BEGIN
     SELECT t.asleep, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
@@ -873,8 +984,10 @@ BEGIN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
         parent := nullif(current_setting('txsvc.parent', true), '');
-    ELSIF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, id) THEN
-        PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+        END IF;
     END IF;
 
     IF current_setting('txsvc.traceparent', true) <> '' THEN
@@ -887,39 +1000,45 @@ BEGIN
     ELSIF deliver_at > at + interval '87673 hours' THEN
         RAISE EXCEPTION 'txsvc.schedule: deliver_at must be at most ten years from now'
             USING ERRCODE = 'TX031';
+    ELSIF deliver_at < at THEN
+        past := greatest(deliver_at, '0001-01-02Z'); -- the API cannot show earlier times
+        deliver_at := at;
     END IF;
-    deliver_at := greatest(deliver_at, at);
 
     seq := nextval('txsvc.seq');
     IF id IS NULL THEN
         id := txsvc.message_id(origin, seq, at AT TIME ZONE 'UTC');
-        message := concat(owner || '/', id);
-    ELSE
-        message := concat(owner || '/', id);
-        IF txsvc.needs_claim(id, message) THEN
-            PERFORM txsvc.claim_id('txsvc.schedule', caller, owner, id, message);
-        END IF;
+    ELSIF txsvc.needs_claim(id) THEN
+        PERFORM txsvc.claim_id('txsvc.schedule', caller, owner, id);
     END IF;
+    message := coalesce(owner || '/' || id, id);
 
     -- The time is no part of the content, so a retry keeps the first time. The
     -- first word keeps txsvc.publish from taking the row for its own message.
     content := txsvc.fingerprint(jsonb_build_array('schedule', topic, shard_key, tag, keys, properties, selector_arg), body);
 
-    INSERT INTO txsvc.transactions (
-            id, kind, state, delivery, tenant, topic, shard_key,
-            tag, keys, properties, fingerprint,
-            broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
-            created_at, deliver_at, requested_at, seq, parent, traceparent, selector_arg, body)
-        VALUES (
-            message, 'txsvc.publish', 'committed', 'scheduled', owner, topic, shard_key,
-            coalesce(tag, ''), keys, properties, content,
-            '', -1, '', '', '', -1, -1, true,
-            at, deliver_at, past, seq, parent, trace, selector_arg, body)
-        ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
+    LOOP
+        INSERT INTO txsvc.transactions (
+                id, kind, state, delivery, tenant, topic, shard_key,
+                tag, keys, properties, fingerprint,
+                broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
+                created_at, deliver_at, requested_at, seq, parent, traceparent, selector_arg, body)
+            VALUES (
+                message, 'txsvc.publish', 'committed', 'scheduled', owner, topic, shard_key,
+                coalesce(tag, ''), keys, properties, content,
+                '', -1, '', '', '', -1, -1, true,
+                at, deliver_at, past, seq, parent, trace, selector_arg, body)
+            ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
+        EXIT WHEN FOUND;
 
-    -- txsvc.reserve tells a retry from another message, and takes over a row whose id is free.
-    IF NOT FOUND THEN
-        IF NOT txsvc.reserve(message, '', owner, topic, shard_key, tag, keys, properties, content, at) THEN
+        reused := txsvc.reuse_id(message, '', owner, topic, shard_key, tag, keys, properties, content, at);
+        IF reused THEN
+            UPDATE txsvc.transactions t
+                SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, requested_at = past, seq = seq,
+                    parent = parent, traceparent = trace, selector_arg = selector_arg, body = body
+                WHERE t.id = message;
+            EXIT;
+        ELSIF NOT reused THEN
             SELECT t.delivery INTO outcome FROM txsvc.transactions t WHERE t.id = message;
             IF outcome = 'none' THEN
                 RAISE WARNING 'txsvc.schedule: the message with this id stays cancelled; to send it, call txsvc.cancel and then txsvc.schedule in one transaction'
@@ -930,12 +1049,7 @@ BEGIN
             END IF;
             RETURN id;
         END IF;
-
-        UPDATE txsvc.transactions t
-            SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, requested_at = past, seq = seq,
-                parent = parent, traceparent = trace, selector_arg = selector_arg, body = body
-            WHERE t.id = message;
-    END IF;
+    END LOOP;
 
     IF past < at - interval '10 minutes' THEN
         RAISE WARNING 'txsvc.schedule: deliver_at is more than ten minutes in the past, so the message is sent now'
@@ -959,33 +1073,21 @@ CREATE OR REPLACE FUNCTION txsvc.swap_cancel_marker(message text, marked boolean
  LANGUAGE plpgsql
 AS $function$
 DECLARE
-    setting    text := txsvc.cancel_setting(message);
-    marker     text := '<' || to_hex(hashtextextended(message COLLATE "C", 0)) || '>';
+    hash       bigint := hashtextextended(message COLLATE "C", 0);
+    setting    text := 'txsvc.cancelled_' || (hash & 63)::text;
+    marker     text := '<' || to_hex(hash) || '>';
     markers    text := coalesce(current_setting(setting, true), '');
     was_marked boolean := strpos(markers, marker) > 0;
 BEGIN
     IF marked <> was_marked THEN
         PERFORM set_config(setting, CASE WHEN marked THEN markers || marker
-            ELSE replace(markers, marker, '') END, true);
+            ELSE replace(markers, marker, '') END, true), set_config('txsvc.has_markers', 'on', true);
     END IF;
 
     RETURN was_marked;
 END $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION txsvc.swap_cancel_marker(text,boolean) FROM PUBLIC;
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.trace_context()
- RETURNS text
- LANGUAGE sql
- STABLE
-AS $function$
-    SELECT CASE WHEN octet_length(current_setting('txsvc.traceparent', true)) BETWEEN 1 AND 255
-            AND current_setting('txsvc.traceparent', true) !~ '[^ -~]'
-        THEN current_setting('txsvc.traceparent', true) END
-$function$;
--- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.trace_context() FROM PUBLIC;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.is_plain_call(caller name, shard_key text, body bytea, proxied boolean, selector text, binds boolean)
@@ -1000,84 +1102,10 @@ AS $function$
         AND ('' <> ANY (ARRAY[current_setting('txsvc.tenant', true), current_setting('txsvc.parent', true),
             current_setting('txsvc.key_topics', true)])) IS NOT TRUE
         AND current_setting('transaction_read_only') = 'off'
-        AND getdatabaseencoding() = 'UTF8'
+        AND txsvc.is_utf8()
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION txsvc.is_plain_call(name,text,bytea,boolean,text,boolean) FROM PUBLIC;
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.await_key(key bigint)
- RETURNS boolean
- LANGUAGE sql
-AS $function$
-    SELECT CASE
-        WHEN pg_catalog.pg_advisory_xact_lock(key) IS NULL THEN false -- never; CASE puts this call first
-        WHEN CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0)
-            THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END
-        THEN txsvc.insert_held_key(key) END
-$function$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.costly()
- RETURNS boolean
- LANGUAGE plpgsql
- STABLE COST 1e+06
-AS $function$
-BEGIN
-    RETURN true;
-END $function$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.lock_key(key bigint)
- RETURNS void
- LANGUAGE plpgsql
-AS $function$
-DECLARE
-    locked text := coalesce(pg_catalog.current_setting('txsvc.locked_keys', true), '');
-    entry  text := pg_catalog.lpad(pg_catalog.to_hex(key), 17);
-    unused boolean; -- an assignment costs less than PERFORM
-BEGIN
-    IF pg_catalog.strpos(locked, entry) = 0 THEN
-        IF pg_catalog.octet_length(locked) < 64 * 17 THEN
-            locked := pg_catalog.set_config('txsvc.locked_keys', locked || entry, true);
-        ELSIF txsvc.hold_key_by_row(key) THEN
-            RETURN;
-        END IF;
-    END IF;
-
-    unused := txsvc.await_key(key);
-END $function$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.refuse_repeat(found_at tid)
- RETURNS void
- LANGUAGE plpgsql
-AS $function$
-BEGIN
-    RAISE EXCEPTION 'txsvc: a request is repeated, and gets its stored answer'
-        USING ERRCODE = 'unique_violation', SCHEMA = 'txsvc', TABLE = 'transactions';
-END $function$;
--- +goose StatementEnd
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.require_new_id(wanted text, seq bigint)
- RETURNS void
- LANGUAGE plpgsql
- SET enable_seqscan TO 'off'
-AS $function$
-BEGIN
-    IF seq IS NOT NULL THEN
-        PERFORM txsvc.refuse_repeat(p.ctid) FROM txsvc.published p
-        WHERE p.topic = ANY (ARRAY(SELECT t.name FROM txsvc.topics t ORDER BY t.name)) AND p.seq = require_new_id.seq
-            AND coalesce(p.id, p.uniq_key) = wanted;
-    END IF;
-
-    PERFORM txsvc.refuse_repeat(t.ctid) FROM txsvc.transactions t WHERE t.id = wanted AND NOT t.abandoned;
-END $function$;
--- +goose StatementEnd
 
 -- Each role keeps its right on a renamed function, also without default privileges.
 -- +goose StatementBegin
