@@ -11,6 +11,7 @@ import (
 
 	"github.com/apache/rocketmq-client-go/v2/consumer"
 	"github.com/apache/rocketmq-client-go/v2/primitive"
+	"github.com/apache/rocketmq-client-go/v2/rlog"
 
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
@@ -73,6 +74,7 @@ func (g *brokenGroup) hasEffects(want map[string]int) error {
 // TestConsoleDeadLetters follows the overview's warning, and replays dead letters in
 // each way: from a transaction's page, one from the list, a time range, and all.
 func TestConsoleDeadLetters(t *testing.T) {
+	rlog.SetLogLevel("error") // before the parallel tests, which read it
 	t.Parallel()
 	e := servicetest.NewEnv(t)
 	s := e.Start().Ready()

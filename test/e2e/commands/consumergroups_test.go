@@ -12,6 +12,7 @@ import (
 
 	"github.com/apache/rocketmq-client-go/v2/consumer"
 	"github.com/apache/rocketmq-client-go/v2/primitive"
+	"github.com/apache/rocketmq-client-go/v2/rlog"
 
 	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
@@ -21,6 +22,7 @@ import (
 // TestSurveyOfQuietGroups: a group whose filter skips every message is not behind, a
 // broadcasting group has no lag, and a stopped group stalls.
 func TestSurveyOfQuietGroups(t *testing.T) {
+	rlog.SetLogLevel("error") // before the parallel tests, which read it
 	t.Parallel()
 	e := servicetest.NewEnv(t)
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/apache/rocketmq-client-go/v2/consumer"
 	"github.com/apache/rocketmq-client-go/v2/primitive"
+	"github.com/apache/rocketmq-client-go/v2/rlog"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/devstack"
@@ -31,6 +32,7 @@ import (
 // real Prometheus fires for both. After the fix, one command gives the message its one
 // effect, and the alerts end. txsvc has only the rights of docs/production.md.
 func TestPoisonMessage(t *testing.T) {
+	rlog.SetLogLevel("error") // before the parallel tests, which read it
 	t.Parallel()
 	followPoisonMessage(t, devstack.RocketMQVersion)
 }
@@ -204,6 +206,7 @@ func startPickyGroup(e *servicetest.Env, name string, failure consumer.ConsumeRe
 
 	c, err := consumer.NewPushConsumer(option,
 		consumer.WithGroupName(name),
+		consumer.WithSuspendCurrentQueueTimeMillis(time.Second), // by default, an orderly retry does not pause
 		consumer.WithInstance(name+e.Nameservers[0]),
 		consumer.WithNameServer(e.Nameservers),
 		consumer.WithCredentials(primitive.Credentials{AccessKey: stacktest.Administrator, SecretKey: stacktest.Secret}),
