@@ -83,9 +83,15 @@ func Guarded(tb testing.TB, o devstack.Options, users map[string][]Right) *devst
 	stack := Private(tb, o)
 	for user, rights := range users {
 		Administer(tb, stack, "createUser", "-u", user, "-p", Secret, "-t", "Normal")
+
+		// Each command starts a JVM, so resources with the same actions share one.
+		byActions := make(map[string][]string)
 		for resource, actions := range byResource(rights) {
 			allowed := strings.Join(actions, ",")
-			Administer(tb, stack, "createAcl", "-s", "User:"+user, "-r", resource, "-a", allowed, "-d", "Allow")
+			byActions[allowed] = append(byActions[allowed], resource)
+		}
+		for allowed, resources := range byActions {
+			Administer(tb, stack, "createAcl", "-s", "User:"+user, "-r", strings.Join(resources, ","), "-a", allowed, "-d", "Allow")
 		}
 	}
 
