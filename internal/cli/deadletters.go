@@ -20,39 +20,47 @@ type deadLettersCommand struct {
 	Replay deadLettersReplay `cmd:"" help:"Hand open dead letters to their consumer group again, and to no other."`
 }
 
-// deadLetterFlags narrow a list or a replay.
+// deadLetterFlags narrow a list or a replay. A flag that is absent is nil.
 type deadLetterFlags struct {
-	Topic       string `help:"Only those of this topic."`
-	Transaction string `placeholder:"ID" help:"Only that of this transaction."`
-	MessageID   string `name:"message-id" placeholder:"ID" help:"Only that with this message id."`
-	Since       string `placeholder:"DURATION_OR_TIME" help:"Only those given up since this time, e.g. 1h or 2030-01-31T12:00:00Z."`
-	Until       string `placeholder:"DURATION_OR_TIME" help:"Only those given up until this time."`
+	Topic       *string `placeholder:"TOPIC" help:"Only those of this topic."`
+	Transaction *string `placeholder:"ID" help:"Only that of this transaction."`
+	MessageID   *string `name:"message-id" placeholder:"ID" help:"Only that with this message id."`
+	Since       *string `placeholder:"DURATION_OR_TIME" help:"Only those given up since this time, e.g. 1h or 2030-01-31T12:00:00Z."`
+	Until       *string `placeholder:"DURATION_OR_TIME" help:"Only those given up until this time."`
 }
 
 // fields returns the flags that are set, by their names in the API.
 func (f *deadLetterFlags) fields(group string) (map[string]string, error) {
 	fields := make(map[string]string)
-	for name, value := range map[string]string{
-		"group": group, "topic": f.Topic, "transaction": f.Transaction, "message_id": f.MessageID,
-	} {
-		if value != "" {
-			fields[name] = value
-		}
+	if group != "" {
+		fields["group"] = group
 	}
 
 	now := time.Now()
-	for name, value := range map[string]string{"since": f.Since, "until": f.Until} {
-		if value == "" {
-			continue
+	times := make(map[string]time.Time)
+	for name, value := range map[string]*string{
+		"topic": f.Topic, "transaction": f.Transaction, "message_id": f.MessageID, "since": f.Since, "until": f.Until,
+	} {
+		flag := "--" + strings.ReplaceAll(name, "_", "-")
+		switch {
+		case value == nil:
+		case *value == "": // an unset variable of the shell must not select all
+			return nil, errors.New(flag + " is empty: give it a value, or leave it out")
+		case name == "since" || name == "until":
+			at, err := parseTime(flag, *value, now)
+			if err != nil {
+				return nil, err
+			}
+			times[name] = at
+			fields[name] = at.UTC().Format(time.RFC3339Nano)
+		default:
+			fields[name] = *value
 		}
-
-		at, err := parseTime("--"+name, value, now)
-		if err != nil {
-			return nil, err
-		}
-		fields[name] = at.UTC().Format(time.RFC3339Nano)
 	}
 
+	if f.Until != nil && times["until"].Before(times["since"]) {
+		return nil, errors.New("--until is before --since")
+	}
 	return fields, nil
 }
 

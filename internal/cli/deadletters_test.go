@@ -1,0 +1,43 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/txsvc/txsvc/internal/server"
+)
+
+// An unset variable of the shell must not turn the replay of one dead letter into that
+// of all, and a range that is upside down must not look as if it had none.
+func TestDeadLetterFlagsThatSelectNothing(t *testing.T) {
+	t.Parallel()
+
+	service := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("got the request %s %s, want none", r.Method, r.URL)
+	}))
+	defer service.Close()
+
+	for _, command := range []string{"list", "replay --reason fixed"} {
+		for _, tc := range []struct {
+			flags []string
+			want  string
+		}{
+			{[]string{"--topic", ""}, "--topic is empty"},
+			{[]string{"--transaction", ""}, "--transaction is empty"},
+			{[]string{"--message-id="}, "--message-id is empty"},
+			{[]string{"--since", ""}, "--since is empty"},
+			{[]string{"--until", ""}, "--until is empty"},
+			{[]string{"--since", "1h", "--until", "2h"}, "--until is before --since"},
+		} {
+			args := slices.Concat(strings.Fields("dead-letters "+command+" --group billing --url "+service.URL), tc.flags)
+			if err := run(t.Context(), server.Code{}, args, io.Discard, io.Discard); !strings.Contains(fmt.Sprint(err), tc.want) {
+				t.Errorf("%s %q: got the error %v, want %q", command, tc.flags, err, tc.want)
+			}
+		}
+	}
+}
