@@ -47,6 +47,7 @@ type courier struct {
 type consumerKind struct {
 	pulls, pops bool
 	isOrdered   bool // if they pop, they do so in order
+	isShared    bool // if they pop, their retry topic is also that of a group GROUP_TOPIC that pulls
 }
 
 type topicQueue struct {
@@ -93,6 +94,9 @@ func (c *courier) Hand(ctx context.Context, l *deadletters.Letter) error {
 	switch {
 	case !consumers.pulls && consumers.isOrdered:
 		return c.rewindTo(ctx, l, m)
+	case !consumers.pulls && consumers.pops && consumers.isShared:
+		return letterError("the group %s_%s would get the replay too, because it reads the same retry topic "+
+			"as the gRPC consumers of %[1]s in the topic %[2]s", c.Group, l.Topic)
 	case c.DryRun:
 		return nil
 	case !consumers.pulls && consumers.pops:
@@ -153,8 +157,25 @@ func (c *courier) findConsumers(ctx context.Context, topic string) (kind consume
 		return kind, err
 	}
 
+	if !kind.pulls && !kind.isOrdered {
+		kind.isShared, err = c.readsOwnRetries(ctx, c.Group+"_"+topic)
+		if err != nil && !isDenial(err) {
+			return kind, err
+		}
+	}
+
 	c.consumers[topic] = kind
 	return kind, nil
+}
+
+// readsOwnRetries reports whether the group reads the topic %RETRY%GROUP, or has done so.
+func (c *courier) readsOwnRetries(ctx context.Context, group string) (bool, error) {
+	topics, err := c.remote.Reader().TopicsOfGroup(ctx, c.Broker, group)
+	if hasOffset := slices.Contains(topics, remoting.RetryPrefix+group); hasOffset || err != nil {
+		return hasOffset, err
+	}
+
+	return c.remote.Reader().IsSubscribed(ctx, c.Broker, group, remoting.RetryPrefix+group)
 }
 
 // routingProperties would make a broker hold the copy back or send it elsewhere, or
