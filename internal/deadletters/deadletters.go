@@ -142,8 +142,14 @@ const textProxied = "a proxy does not show dead letters"
 // concurrent use. Its errors are *txn.Error, unless ctx has ended.
 type Service struct {
 	// IsForeign reports whether a group is known to read none of the topics. The service
-	// has no rights on other applications' groups, and that leaves no gap. It may be nil.
+	// has no rights on other applications' groups, and that leaves no gap.
 	IsForeign func(group string) bool
+	// IsForeignBroker reports whether a broker is known to have none of the topics. It
+	// may be of another cluster, so it leaves no gap before it has shown a dead letter.
+	IsForeignBroker func(broker string) bool
+	// IsRetired reports whether an operator has declared a broker gone for good. Its
+	// absence then leaves no gap.
+	IsRetired func(broker string) bool
 
 	brokers Brokers
 	index   Index
@@ -153,7 +159,12 @@ type Service struct {
 
 // New returns the service for the configured topics. Behind a proxy, brokers is nil.
 func New(brokers Brokers, index Index, topics []string, timing txn.Timing) *Service {
-	return &Service{brokers: brokers, index: index, topics: topics, timing: timing}
+	never := func(string) bool { return false }
+
+	return &Service{
+		IsForeign: never, IsForeignBroker: never, IsRetired: never,
+		brokers: brokers, index: index, topics: topics, timing: timing,
+	}
 }
 
 // Count sums up the selected dead letters. When ctx ends, it stops asking the brokers

@@ -28,6 +28,7 @@ type cluster struct {
 	unlisted string           // a broker that name servers do not list
 	topics   []string         // that the group reads
 	denied   error            // of each question about a queue
+	deniedAt string           // the only broker that denies; empty: all do
 	failures map[string]error // of handing over, by message id; a transient one comes once
 	stored   int64
 	reads    int
@@ -50,16 +51,23 @@ func (c *cluster) DeadLetterGroups(context.Context) (groups, brokers []string, e
 	return []string{"billing"}, brokers, nil
 }
 
-func (c *cluster) SubscribedTopics(context.Context, deadletters.Queue) ([]string, error) {
-	return c.topics, c.denied
+func (c *cluster) denial(q deadletters.Queue) error {
+	if c.deniedAt != "" && c.deniedAt != q.Broker {
+		return nil
+	}
+	return c.denied
+}
+
+func (c *cluster) SubscribedTopics(_ context.Context, q deadletters.Queue) ([]string, error) {
+	return c.topics, c.denial(q)
 }
 
 func (c *cluster) DeadLetterBounds(_ context.Context, q deadletters.Queue) (deadletters.Bounds, error) {
 	all := c.queues[q.Broker]
 	if len(all) == 0 {
-		return deadletters.Bounds{}, c.denied
+		return deadletters.Bounds{}, c.denial(q)
 	}
-	return deadletters.Bounds{First: c.first[q.Broker], End: int64(len(all)), LastAt: all[len(all)-1].DeadAt}, c.denied
+	return deadletters.Bounds{First: c.first[q.Broker], End: int64(len(all)), LastAt: all[len(all)-1].DeadAt}, c.denial(q)
 }
 
 func (c *cluster) ReadDeadLetters(
@@ -210,6 +218,40 @@ func TestSaysWhatItCannotSee(t *testing.T) {
 
 	f.service = deadletters.New(nil, letters.New(f.Store.DB), []string{"orders"}, txn.DefaultTiming())
 	f.wantOpen("", "a proxy does not show")
+}
+
+// Name servers also list the brokers of other clusters, where the service has no account.
+func TestForeignBrokerLeavesNoGap(t *testing.T) {
+	f := setup(t)
+	f.service.IsForeignBroker = func(broker string) bool { return broker == "b" }
+	f.add("a", "a1")
+
+	f.denied, f.deniedAt = errors.New("no right"), "b"
+	f.wantOpen("a1", "")
+	f.wantReplay(deadletters.Replayed{Selected: 1, Replayed: 1})
+
+	f.deniedAt = "a"
+	f.wantOpen("", "no right")
+
+	// An orderly consumer can leave a dead letter there. From then on, the broker counts.
+	f.add("b", "b1")
+	f.wantOpen("b1", "no right")
+	f.deniedAt = "b"
+	f.wantOpen("b1", "no right")
+}
+
+// The rows of a retired broker stay, because only they still tell which messages have
+// had no effect.
+func TestRetiredBrokerLeavesNoGap(t *testing.T) {
+	f := setup(t)
+	f.add("b", "b1")
+	f.wantOpen("b1", "")
+
+	f.unlisted = "b"
+	f.service.IsRetired = func(broker string) bool { return broker == "a" }
+	f.wantOpen("b1", "broker b has dead letters")
+	f.service.IsRetired = func(broker string) bool { return broker == "b" }
+	f.wantOpen("b1", "")
 }
 
 func TestForeignGroupIsNotRead(t *testing.T) {

@@ -113,6 +113,9 @@ func (s *Service) readsOwnTopic(ctx context.Context, group string, brokers []str
 	for i, broker := range brokers {
 		reads.Go(func() (err error) {
 			topics[i], err = s.brokers.SubscribedTopics(ctx, Queue{group, broker})
+			if err != nil && s.IsForeignBroker(broker) {
+				return nil
+			}
 			return err
 		})
 	}
@@ -122,7 +125,7 @@ func (s *Service) readsOwnTopic(ctx context.Context, group string, brokers []str
 	switch {
 	case slices.ContainsFunc(all, func(topic string) bool { return slices.Contains(s.topics, topic) }):
 		return true, nil
-	case err != nil && !isNamed && s.IsForeign != nil && s.IsForeign(group):
+	case err != nil && !isNamed && s.IsForeign(group):
 		return false, nil
 	case err != nil:
 		return false, brokerError{err}
@@ -164,10 +167,14 @@ func (s *Service) noteMissing(ctx context.Context, c Cursor) error {
 		}
 	}
 
-	if time.Since(c.MissingSince) > missingRetention {
+	switch {
+	case time.Since(c.MissingSince) > missingRetention:
 		return s.index.Drop(ctx, c)
+	case s.IsRetired(c.Broker):
+		return nil
+	default:
+		return brokerError{fmt.Errorf("broker %s has dead letters, and the name servers do not list it", c.Broker)}
 	}
-	return brokerError{fmt.Errorf("broker %s has dead letters, and the name servers do not list it", c.Broker)}
 }
 
 // refreshQueue reads what has changed since the cursor was stored. Without a change,
@@ -177,6 +184,8 @@ func (s *Service) refreshQueue(ctx context.Context, known Cursor) error {
 
 	now, err := s.brokers.DeadLetterBounds(ctx, known.Queue)
 	switch {
+	case err != nil && known.End == 0 && s.IsForeignBroker(known.Broker):
+		return nil
 	case err != nil:
 		return brokerError{err}
 	case now.First >= now.End && known.End == 0:

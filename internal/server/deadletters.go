@@ -1,6 +1,8 @@
 package server
 
 import (
+	"slices"
+
 	"github.com/txsvc/txsvc/internal/deadletters"
 	"github.com/txsvc/txsvc/internal/postgres/letters"
 )
@@ -10,6 +12,8 @@ func (g *generation) newDeadLetters() *deadletters.Service {
 	brokers, _ := g.connection.Messaging.(deadletters.Brokers) // nil behind a proxy
 	service := deadletters.New(brokers, letters.New(g.store.DB), TopicNames(g.plan.File), g.timing)
 	service.IsForeign = g.survey.IsForeign
+	service.IsForeignBroker = g.survey.IsForeignBroker
+	service.IsRetired = func(broker string) bool { return slices.Contains(g.router.RetiredBrokers(), broker) }
 
 	return service
 }

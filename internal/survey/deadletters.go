@@ -53,3 +53,12 @@ func (s *Survey) IsForeign(group string) bool {
 
 	return s.isPlaced && len(s.unseen) == 0
 }
+
+// IsForeignBroker reports whether the brokers of all topics are known, and the broker is
+// not among them.
+func (s *Survey) IsForeignBroker(broker string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return s.isPlaced && len(s.unseen) == 0 && s.views[broker] == nil
+}

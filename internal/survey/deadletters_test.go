@@ -47,3 +47,17 @@ func TestCountOutlastsOutage(t *testing.T) {
 		wantCounts(1, "the database does not answer")
 	})
 }
+
+func TestForeignBroker(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		if survey.New(c).IsForeignBroker("elsewhere") {
+			t.Error("got a foreign broker before the first round, want none")
+		}
+
+		s := c.start("orders")
+		pass(0)
+		if s.IsForeignBroker(c.brokers[0]) || !s.IsForeignBroker("elsewhere") {
+			t.Error("want exactly the broker without topics to be foreign")
+		}
+	})
+}
