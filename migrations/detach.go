@@ -40,7 +40,7 @@ const detach = `
 		SET seqs = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL
 		WHERE seqs IS NOT NULL;
 	TRUNCATE txsvc.published, txsvc.prepared, txsvc.producers, txsvc.visible, txsvc.brokers, txsvc.losses,
-		txsvc.receipts;
+		txsvc.receipts, txsvc.dead_letters, txsvc.dead_letter_queues;
 	INSERT INTO txsvc.audit (request_id, principal, remote, action, outcome)
 		VALUES (gen_random_uuid(), session_user, coalesce(host(inet_client_addr()), ''),
 			'txsvc migrate detach', 'done')`
@@ -75,7 +75,7 @@ func Detach(ctx context.Context, url string, notify func(string), confirm func(C
 }
 
 func checkDetachable(ctx context.Context, db *sql.DB, notify func(string)) error {
-	const query = `SELECT to_regclass('txsvc.receipts') IS NOT NULL,
+	const query = `SELECT to_regclass('txsvc.dead_letters') IS NOT NULL,
 		EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'txsvc')`
 
 	var migrated, inUse bool
