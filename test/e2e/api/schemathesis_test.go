@@ -39,7 +39,7 @@ kinds:
 
 	file := filepath.Join(t.TempDir(), "keys.yaml")
 	key := servicetest.NewKey(t, file, "schemathesis", "--scope", "submit", "--scope", "read", "--scope", "send",
-		"--scope", "operate")
+		"--scope", "operate", "--scope", "read:payload")
 	s := e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
 
 	cmd := await.Command(t, "schemathesis", "--config-file", "testdata/schemathesis.toml",
