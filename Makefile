@@ -39,8 +39,8 @@ test-long: ## test damaged stores, the alerts' incidents, millions of rows, gene
 compat: ## try each supported version of PostgreSQL and RocketMQ under faults, and write docs/compatibility.md; COMPAT="ends|setup" runs only the oldest and newest versions, and the broker setups
 	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./test/e2e/setups -run 'TestCompatibility/($(COMPAT))' -compat-page "$$PWD/docs/compatibility.md"
 
-upgrade-test: ## upgrade from each released commit under load, and go back
-	go test -tags long -count=1 -v -timeout 30m ./test/e2e/releases -run 'TestUpgrade$$'
+upgrade-test: ## upgrade a database of each release, and check its answers and deliveries
+	go test -tags long -count=1 -v -timeout 30m ./test/e2e/releases -run 'TestUpgradeFrom'
 
 spring-test: ## run the library for Spring on each version of Spring Boot and with each client; needs Java 8 too, or its program in JAVA8
 	go test -tags long -count=1 -v -timeout 30m ./test/e2e/manual -run 'TestSpring(Versions|Released)$$'

@@ -76,12 +76,7 @@ func (e *Env) AwaitDelivered() {
 	e.T.Helper()
 
 	await.Success(e.T, ReadyTimeout, func() error {
-		table := "txsvc.transactions"
-		if e.Value(`SELECT count(*) FROM pg_views WHERE schemaname = 'txsvc' AND viewname = 'current'`) > 0 {
-			table = "txsvc.current"
-		}
-
-		if n := e.Value(`SELECT count(*) FROM ` + table + ` WHERE delivery = 'pending'`); n > 0 {
+		if n := e.Value(`SELECT count(*) FROM txsvc.current WHERE delivery = 'pending'`); n > 0 {
 			return fmt.Errorf("%d messages are pending", n)
 		}
 		return nil
