@@ -9,7 +9,7 @@ import (
 )
 
 // prepareAgainst gives the build that -against names a database with that
-// build's own migrations. On a newer schema it would work, but more slowly.
+// build's own migrations, because a release cannot use a newer schema.
 func (b *bench) prepareAgainst(ctx context.Context) (err error) {
 	b.againstURL, err = b.createDatabase(ctx, "against", b.Against, "--example")
 	if err != nil {
