@@ -26,11 +26,20 @@ func New(db *postgres.DB, table *rows.Table) *Decisions { return &Decisions{db: 
 
 // FindPrepared returns the prepared rows among the ids; see txn.Store.
 func (s *Decisions) FindPrepared(ctx context.Context, ids []string) (map[string]txn.Prepared, error) {
-	found, err := postgres.CollectMap(ctx, s.db, func(row pgx.Row) (_ string, p txn.Prepared, err error) {
+	list, err := postgres.CollectFixed(ctx, s.db, func(row pgx.CollectableRow) (p txn.Prepared, err error) {
 		err = row.Scan(&p.ID, &p.Tenant, &p.Kind, &p.Topic, &p.ShardKey, &p.Ordered, &p.TakesResult, &p.PreparedAt)
-		return p.ID, p, err
+		return p, err
 	}, selectPrepared, stmt.Args{"ids": ids})
-	return found, postgres.Wrap(err, "looking for prepared transactions")
+	if err != nil {
+		return nil, fmt.Errorf("looking for prepared transactions: %w", err)
+	}
+
+	found := make(map[string]txn.Prepared, len(list))
+	for _, p := range list {
+		found[p.ID] = p
+	}
+
+	return found, nil
 }
 
 // TakeDecisions decides prepared rows; see txn.Store.
@@ -46,6 +55,7 @@ func (s *Decisions) TakeDecisions(ctx context.Context, choices []txn.Choice) (de
 		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
 		batch.Queue(rows.LockKeys, locks)
 	}
+	batch.Queue(postgres.FixedPlans)
 	batch.Queue(decide, s.decideArgs(choices)).Query(func(found pgx.Rows) (err error) {
 		decided, err = pgx.CollectRows(found, scanDecided)
 		return err

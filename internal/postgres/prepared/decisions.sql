@@ -1,21 +1,20 @@
+-- The statements run with postgres.FixedPlans, because planning them costs more
+-- than running them. Each scan fits only its table's primary key.
+
+
 -- name: selectPrepared
 SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, t.body IS NULL, p.prepared_at
-FROM txsvc.prepared AS p JOIN txsvc.transactions AS t ON t.id = p.id
-WHERE p.id = ANY (@ids) AND t.state = 'prepared';
+FROM txsvc.prepared AS p JOIN txsvc.transactions AS t ON {equals_by_index(t.id, p.id)}
+WHERE p.id = ANY (@ids) AND {unindexed(t.state)} = 'prepared';
 
 
 -- name: decide
 -- Commits or rolls back those of the transactions that are still prepared, and
 -- returns them for scanDecided. Each array has an element for each id.
-WITH choices AS MATERIALIZED (
-    SELECT *
-    FROM unnest(@ids::text[], @commits::boolean[], @results::text[], @bodies::bytea[], @deciders::text[])
-        AS c (id, commits, result, body, decider)
-),
-locked AS MATERIALIZED (
+WITH locked AS MATERIALIZED (
     -- With this order, two of these statements cannot deadlock.
     SELECT id FROM txsvc.transactions
-    WHERE id = ANY (@ids) AND state = 'prepared'
+    WHERE id = ANY (@ids::text[]) AND {unindexed(state)} = 'prepared'
     ORDER BY id FOR UPDATE
 ),
 decided AS (
@@ -31,8 +30,11 @@ decided AS (
         lease_until = CASE WHEN c.commits
             THEN clock_timestamp() + CASE WHEN t.outbox THEN interval '0' ELSE @lease::interval END END,
         seq = CASE WHEN c.commits AND t.ordered THEN nextval('txsvc.seq') END
-    FROM choices AS c JOIN locked ON locked.id = c.id
-    WHERE t.id = locked.id AND t.state = 'prepared'
+    FROM unnest(@ids, @commits::boolean[], @results::text[], @bodies::bytea[], @deciders::text[])
+        AS c (id, commits, result, body, decider)
+    -- IS TRUE makes a hash table of the locked ids. A join would compare all pairs.
+    WHERE (c.id IN (SELECT id FROM locked)) IS TRUE
+        AND {equals_by_index(t.id, c.id)} AND {unindexed(t.state)} = 'prepared'
         AND (c.decider <> 'expiry' OR t.expires_at <= clock_timestamp())
     RETURNING t.id, t.tenant, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.tag,
         t.broker, t.queue_id, t.selector, t.reason, t.uniq_key, t.commit_log_offset, t.queue_offset,

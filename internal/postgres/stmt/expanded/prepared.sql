@@ -72,20 +72,15 @@ GROUP BY kind;
 
 
 -- $1: ids
--- $2: commits
--- $3: results
--- $4: bodies
--- $5: deciders
--- $6: lease
+-- $2: lease
+-- $3: commits
+-- $4: results
+-- $5: bodies
+-- $6: deciders
 PREPARE prepared_decide AS
-WITH choices AS MATERIALIZED (
-    SELECT *
-    FROM unnest($1::text[], $2::boolean[], $3::text[], $4::bytea[], $5::text[])
-        AS c (id, commits, result, body, decider)
-),
-locked AS MATERIALIZED (
+WITH locked AS MATERIALIZED (
     SELECT id FROM txsvc.transactions
-    WHERE id = ANY ($1) AND state = 'prepared'
+    WHERE id = ANY ($1::text[]) AND (state || '') = 'prepared'
     ORDER BY id FOR UPDATE
 ),
 decided AS (
@@ -97,10 +92,12 @@ decided AS (
         result = c.result::json,
         body = CASE WHEN c.commits THEN coalesce(c.body, t.body) END,
         lease_until = CASE WHEN c.commits
-            THEN clock_timestamp() + CASE WHEN t.outbox THEN interval '0' ELSE $6::interval END END,
+            THEN clock_timestamp() + CASE WHEN t.outbox THEN interval '0' ELSE $2::interval END END,
         seq = CASE WHEN c.commits AND t.ordered THEN nextval('txsvc.seq') END
-    FROM choices AS c JOIN locked ON locked.id = c.id
-    WHERE t.id = locked.id AND t.state = 'prepared'
+    FROM unnest($1, $3::boolean[], $4::text[], $5::bytea[], $6::text[])
+        AS c (id, commits, result, body, decider)
+    WHERE (c.id IN (SELECT id FROM locked)) IS TRUE
+        AND (t.id = ANY (ARRAY[c.id])) AND (t.state || '') = 'prepared'
         AND (c.decider <> 'expiry' OR t.expires_at <= clock_timestamp())
     RETURNING t.id, t.tenant, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.tag,
         t.broker, t.queue_id, t.selector, t.reason, t.uniq_key, t.commit_log_offset, t.queue_offset,
@@ -204,5 +201,5 @@ RETURNING expires_at;
 -- $1: ids
 PREPARE prepared_selectPrepared AS
 SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, t.body IS NULL, p.prepared_at
-FROM txsvc.prepared AS p JOIN txsvc.transactions AS t ON t.id = p.id
-WHERE p.id = ANY ($1) AND t.state = 'prepared';
+FROM txsvc.prepared AS p JOIN txsvc.transactions AS t ON (t.id = ANY (ARRAY[p.id]))
+WHERE p.id = ANY ($1) AND (t.state || '') = 'prepared';
