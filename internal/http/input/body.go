@@ -186,11 +186,12 @@ func invalidBody(message string, cause error) error {
 // readAll is like io.ReadAll, but reserves memory beyond initialBufferSize in share.
 // length is the expected length, or negative if it is not known.
 func readAll(body io.Reader, length int64, share *quota.Share) ([]byte, error) {
-	if length < 0 || length > initialBufferSize {
-		length = initialBufferSize
+	size := int64(initialBufferSize)
+	if length >= 0 {
+		size = min(size, length)
 	}
 
-	data := make([]byte, 0, length+1) // with one more byte, the end is found without growing the slice
+	data := make([]byte, 0, size+1) // with one more byte, the end is found without growing the slice
 	for {
 		n, err := body.Read(data[len(data):cap(data)])
 		data = data[:len(data)+n]
@@ -206,11 +207,21 @@ func readAll(body io.Reader, length int64, share *quota.Share) ([]byte, error) {
 		}
 
 		before := cap(data)
-		data = append(data, 0)[:len(data)]
+		data = grow(data, length)
 		if !share.GrowOrFree(cap(data) - before) {
 			return nil, txn.ErrNoMemory
 		}
 	}
+}
+
+// grow copies a full buffer into a larger one. It doubles towards a known length.
+// Otherwise it takes the smaller steps of append, because the spare room would stay
+// reserved for the whole request.
+func grow(data []byte, length int64) []byte {
+	if int64(len(data)) > length {
+		return append(data, 0)[:len(data)]
+	}
+	return append(make([]byte, 0, min(2*int64(len(data)), length+1)), data...)
 }
 
 // checkMediaType accepts nothing but JSON in UTF-8 (RFC 8259, section 8.1).
