@@ -20,6 +20,7 @@ import (
 type transaction struct {
 	settings   map[string]string // with which the session began
 	roundTrips [][]byte          // each ends with a message that the server answers with ReadyForQuery
+	mention    int               // the number of its first message with the marker; 0: none
 }
 
 // tap passes connections on to PostgreSQL, and records transactions.
@@ -29,6 +30,7 @@ type tap struct {
 	mu       sync.Mutex
 	prepared map[string][]byte // each Parse message, by the name of its statement
 	marker   []byte            // transactions that contain it are recorded; nil: none
+	mentions int               // messages that have contained a marker
 	recorded []transaction
 }
 
@@ -58,7 +60,9 @@ func newTap(t *testing.T, databaseURL string) *tap {
 	return p
 }
 
-// record returns the transactions that mention the id and end while send runs.
+// record returns the transactions that mention the id and end while send runs,
+// in the order of their first mentions. The answer to the sender's COMMIT can pass
+// the tap after the background has finished with the message.
 func (p *tap) record(t *testing.T, id string, send func() error) []transaction {
 	t.Helper()
 
@@ -75,6 +79,7 @@ func (p *tap) record(t *testing.T, id string, send func() error) []transaction {
 		t.Fatalf("no transaction has mentioned %s", id)
 	}
 
+	slices.SortFunc(p.recorded, func(a, b transaction) int { return a.mention - b.mention })
 	return p.recorded
 }
 
@@ -136,6 +141,11 @@ func (p *tap) fromClient(s *session, message []byte) {
 		return
 	}
 
+	if s.mention == 0 && p.marker != nil && bytes.Contains(message, p.marker) {
+		p.mentions++
+		s.mention = p.mentions
+	}
+
 	s.unfinished = append(s.unfinished, message...)
 	if message[0] == 'S' || message[0] == 'Q' {
 		s.roundTrips = append(s.roundTrips, s.unfinished)
@@ -158,7 +168,7 @@ func (p *tap) fromServer(s *session, message []byte) {
 	if p.marker != nil && slices.ContainsFunc(s.roundTrips, hasMarker) {
 		p.recorded = append(p.recorded, s.transaction)
 	}
-	s.roundTrips = nil
+	s.roundTrips, s.mention = nil, 0
 }
 
 // readMessage returns a whole message of PostgreSQL's protocol. typeSize is the

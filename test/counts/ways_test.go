@@ -136,7 +136,7 @@ func (c *client) post(ctx context.Context, path, body string) error {
 // of a message waits. Later ones belong to the background.
 func (w way) transactions() int {
 	if w.kind == "external" {
-		return 2
+		return 3 // it is prepared, found, and decided
 	}
 	return 1
 }
