@@ -228,6 +228,28 @@ tests:
             exp_annotations:
               summary: 'txsvc cannot see whether group billing is stuck or has dead letters'
               runbook_url: docs/alerts.md#txsvcconsumerunseen
+  - name: TxsvcConsumerUnseen without a list of groups
+    interval: 1m
+    input_series:
+      # The job named has an alert for its group. A proxy never shows groups.
+      - {series: 'txsvc_survey_complete{instance="a:8080",job="txsvc"}', values: '1x4 0x25 1x30'}
+      - {series: 'txsvc_survey_complete{instance="b:8080",job="named"}', values: '0x60'}
+      - {series: 'txsvc_consumer_visible{group="mail",instance="b:8080",job="named"}', values: '1x4 0x60'}
+      - {series: 'txsvc_survey_complete{instance="c:8080",job="proxied"}', values: '0x60'}
+      - {series: 'txsvc_survey_possible{instance="c:8080",job="proxied"}', values: '0x60'}
+    alert_rule_test:
+      - {alertname: TxsvcConsumerUnseen, eval_time: 15m}
+      - alertname: TxsvcConsumerUnseen
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: txsvc, severity: ticket}
+            exp_annotations:
+              summary: 'txsvc cannot see whether some group is stuck or has dead letters'
+              runbook_url: docs/alerts.md#txsvcconsumerunseen
+          - exp_labels: {job: named, group: mail, severity: ticket}
+            exp_annotations:
+              summary: 'txsvc cannot see whether group mail is stuck or has dead letters'
+              runbook_url: docs/alerts.md#txsvcconsumerunseen
   - name: TxsvcLossUnchecked
     interval: 1m
     input_series:

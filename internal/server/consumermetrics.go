@@ -40,6 +40,8 @@ var (
 	descSurveyComplete = prometheus.NewDesc("txsvc_survey_complete",
 		"1 if txsvc sees all consumer groups of its topics. 0 without a right, behind a proxy, or while a broker is silent.",
 		nil, nil)
+	descSurveyPossible = prometheus.NewDesc("txsvc_survey_possible",
+		"0 behind a proxy, which never shows consumer groups. Otherwise 1.", nil, nil)
 )
 
 // consumerMetrics exports the survey's latest readings.
@@ -55,6 +57,7 @@ func (consumerMetrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- descConsumerNewestDead
 	ch <- descConsumerVisible
 	ch <- descSurveyComplete
+	ch <- descSurveyPossible
 }
 
 // Collect implements prometheus.Collector.
@@ -66,6 +69,7 @@ func (c consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 	report := c.survey.Report(func(string) bool { return true })
 	dead := c.survey.DeadLetters()
 	gauge(descSurveyComplete, boolToFloat(report.Detail == "" && dead.Detail == ""))
+	gauge(descSurveyPossible, boolToFloat(!c.survey.IsBlind()))
 
 	hasCount := make(map[string]bool)
 	for _, g := range dead.Groups {

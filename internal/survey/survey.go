@@ -71,6 +71,9 @@ func Blind(reason string) *Survey {
 	return &Survey{blindness: reason, counts: deadletters.Counts{Detail: reason}}
 }
 
+// IsBlind reports whether the survey can never see a group.
+func (s *Survey) IsBlind() bool { return s.blindness != "" }
+
 // Follow replaces the topics and the counter of their dead letters, and starts a round.
 // The readings of topics that stay are kept.
 func (s *Survey) Follow(topics []string, counter DeadLetters) {

@@ -108,11 +108,11 @@ groups:
           summary: 'Group {{ $labels.group }} has given messages up'
           runbook_url: docs/alerts.md#txsvcdeadletters
       - alert: TxsvcConsumerUnseen
-        expr: 'max by (job, group) (txsvc_consumer_visible) == 0'
+        expr: 'max by (job, group) (txsvc_consumer_visible) == 0 or on (job) (max by (job) (txsvc_survey_complete) == 0 unless on (job) txsvc_survey_possible == 0)'
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: 'txsvc cannot see whether group {{ $labels.group }} is stuck or has dead letters'
+          summary: 'txsvc cannot see whether {{ if $labels.group }}group {{ $labels.group }}{{ else }}some group{{ end }} is stuck or has dead letters'
           runbook_url: docs/alerts.md#txsvcconsumerunseen
       - alert: TxsvcLossUnchecked
         expr: 'max by (job, broker) (txsvc_losses_unchecked) > 0'
