@@ -84,6 +84,31 @@ func (s Surveyor) Positions(ctx context.Context, broker, group, topic string) ([
 	return positions, surveyError(broker, "the offsets of group "+group, err)
 }
 
+// RetryPositions implements survey.Brokers. Brokers leave such a topic out of a group's
+// positions. It reads only topics with one queue, which is the default for retries.
+func (s Surveyor) RetryPositions(ctx context.Context, broker, group, topic string) ([]survey.Position, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+
+	what := "the retries of group " + group
+	queues, err := s.remote.Reader().TopicStats(ctx, broker, topic)
+	if len(queues) != 1 || queues[0].First >= queues[0].End {
+		return nil, surveyError(broker, what, err)
+	}
+
+	// %RETRY%GROUP_TOPIC can also be the retry topic of a group GROUP_TOPIC.
+	p := survey.Position{Topic: topic, Offset: queues[0].First, End: queues[0].End}
+	for _, reader := range slices.Compact([]string{group, strings.TrimPrefix(topic, remoting.RetryPrefix)}) {
+		offset, err := s.remote.Reader().ConsumerOffset(ctx, broker, reader, topic, 0)
+		if err != nil && !remoting.IsCode(err, remoting.CodeQueryNotFound) {
+			return nil, surveyError(broker, what, err)
+		}
+		p.Offset = max(p.Offset, offset)
+	}
+
+	return []survey.Position{p}, nil
+}
+
 // Unread implements survey.Brokers.
 func (s Surveyor) Unread(ctx context.Context, broker, group, topic string) (map[int]survey.Unread, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)

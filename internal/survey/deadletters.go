@@ -54,6 +54,35 @@ func (s *Survey) IsForeign(group string) bool {
 	return s.isPlaced && len(s.unseen) == 0
 }
 
+// IsListed reports whether a broker has listed the group in one of the topics.
+func (s *Survey) IsListed(group string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, view := range s.views {
+		if view.groups[group] != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// replayTopics returns the retry topics that may have a replay for the group. The group
+// reads only those of its present kind of client. The caller holds the mutex.
+func (s *Survey) replayTopics(group string) (topics []string) {
+	for _, g := range s.counts.Groups {
+		if g.Group != group || g.Open == g.Count {
+			continue
+		}
+
+		topics = append(topics, retryPrefix+group)
+		for _, topic := range g.Topics {
+			topics = append(topics, retryPrefix+group+"_"+topic)
+		}
+	}
+	return topics
+}
+
 // IsForeignBroker reports whether the brokers of all topics are known, and the broker is
 // not among them.
 func (s *Survey) IsForeignBroker(broker string) bool {

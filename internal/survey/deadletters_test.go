@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/deadletters"
 	"github.com/txsvc/txsvc/internal/survey"
@@ -46,6 +47,37 @@ func TestCountOutlastsOutage(t *testing.T) {
 		pass(survey.Interval)
 		wantCounts(1, "the database does not answer")
 	})
+}
+
+// replayedCounter has one dead letter of the group billing, which was replayed.
+type replayedCounter struct{}
+
+func (replayedCounter) Count(context.Context, deadletters.Filter) (deadletters.Counts, error) {
+	replayed := deadletters.GroupCount{Group: "billing", Topics: []string{"orders"}, Count: 1}
+	return deadletters.Counts{Groups: []deadletters.GroupCount{replayed}}, nil
+}
+
+// A broker hides a retry topic to which the group's present client does not subscribe.
+func TestUnreadReplayIsStuck(t *testing.T) {
+	for _, topic := range []string{"%RETRY%billing", "%RETRY%billing_orders"} {
+		run(t, func(t *testing.T, c *cluster) {
+			retries := queue{"a", topic, 0}
+			c.connect("billing", "orders")
+			c.send(retries, 1)
+			s := c.start()
+			s.Follow([]string{"orders"}, replayedCounter{})
+
+			pass(3 * time.Minute)
+			want(t, s, "billing stuck, lag 1, oldest 3m0s, 3m0s at "+topic+" a:0@0")
+			if !s.IsListed("billing") || s.IsListed("biling") {
+				t.Error("want exactly the group billing to be listed")
+			}
+
+			c.consume("billing", retries, 1)
+			pass(survey.Interval)
+			want(t, s, "billing ok, lag 0, oldest 0s")
+		})
+	}
 }
 
 func TestForeignBroker(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 )
 
 // Brokers reads the state of consumer groups; rocketmq.Surveyor implements it. Each
-// method with a context makes one call to one broker. Its error is a [Refusal] if the
-// broker has answered.
+// method with a context asks one broker, by default in one call. Its error is a
+// [Refusal] if the broker has answered.
 type Brokers interface {
 	// Hosts returns, from memory, the brokers that have queues of the topic. unseen says,
 	// for users, why they do not show all of its consumption, or is empty.
@@ -19,6 +19,9 @@ type Brokers interface {
 	// Positions returns the group's position in each queue of the topic. For the topic
 	// "", it returns those of all topics in which the group has an offset.
 	Positions(ctx context.Context, broker, group, topic string) ([]Position, error)
+	// RetryPositions is Positions for a retry topic to which the group does not subscribe,
+	// or in which it has no offset. It makes up to three calls.
+	RetryPositions(ctx context.Context, broker, group, topic string) ([]Position, error)
 	// Unread describes the first unread message in each queue of the topic, by queue id.
 	Unread(ctx context.Context, broker, group, topic string) (map[int]Unread, error)
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// round reads one broker once. It makes two calls for each group, and at most
-// maxTopicCalls in each of its other steps. Only new topics are all listed at once.
+// round reads one broker once. It makes two calls for each group, and asks about at
+// most maxTopicCalls topics in each other step. Only new topics are all listed at once.
 type round struct {
 	*Survey
 	view     *brokerView
@@ -124,7 +124,7 @@ func (r *round) readGroup(ctx context.Context, name string) {
 		}
 
 		// A consumer that is stuck at the first message may never have stored an offset.
-		for _, topic := range slices.Concat(slices.Collect(maps.Keys(byTopic)), members.Topics) {
+		for _, topic := range slices.Concat(slices.Collect(maps.Keys(byTopic)), members.Topics, r.replayTopics(name)) {
 			if _, isWatched := r.view.source(name, topic); !isWatched || group.topics[topic] != nil {
 				continue
 			}
@@ -136,6 +136,7 @@ func (r *round) readGroup(ctx context.Context, name string) {
 			group.topics[topic] = t
 
 			t.lacksOffset = byTopic[topic] == nil
+			t.isForReplay = t.lacksOffset && !slices.Contains(members.Topics, topic)
 			if !t.lacksOffset {
 				t.update(byTopic[topic], now)
 			}
@@ -165,7 +166,12 @@ func (r *round) readTopic(ctx context.Context, s subscription) {
 		return
 	}
 
-	positions, err := r.brokers.Positions(ctx, r.view.name, s.group, s.topic)
+	read := r.brokers.Positions
+	if s.isForReplay {
+		read = r.brokers.RetryPositions
+	}
+
+	positions, err := read(ctx, r.view.name, s.group, s.topic)
 	r.store(err, func(_ string, now time.Time) { s.update(positions, now) })
 }
 

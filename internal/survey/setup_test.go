@@ -157,6 +157,15 @@ func (c *cluster) Positions(_ context.Context, broker, group, topic string) (all
 	return all, err
 }
 
+func (c *cluster) RetryPositions(_ context.Context, broker, group, topic string) (all []survey.Position, err error) {
+	err = c.call(broker, group, func() {
+		if q := (queue{broker, topic, 0}); len(c.queues[q]) > 0 {
+			all = []survey.Position{{Topic: topic, Offset: c.offsets[group][q], End: int64(len(c.queues[q]))}}
+		}
+	})
+	return all, err
+}
+
 func (c *cluster) Unread(_ context.Context, broker, group, topic string) (map[int]survey.Unread, error) {
 	unread := make(map[int]survey.Unread)
 	return unread, c.call(broker, topic, func() {

@@ -7,6 +7,8 @@ import (
 
 // This file has what the survey remembers about a broker. Survey.mu guards all of it.
 
+const retryPrefix = "%RETRY%"
+
 // brokerView has the readings of one broker.
 type brokerView struct {
 	name     string
@@ -34,7 +36,8 @@ type groupView struct {
 // topicView has a group's queues in one topic.
 type topicView struct {
 	queues      map[int]*queueView
-	lacksOffset bool      // the group subscribes to the topic, and has stored no offset yet
+	lacksOffset bool      // the broker has not shown the topic among the group's offsets
+	isForReplay bool      // the group does not subscribe to this retry topic, which may have a replay
 	readAt      time.Time // zero: never
 	agedAt      time.Time // when the broker was last asked for the ages
 }
@@ -123,7 +126,7 @@ func (t *topicView) setAges(unread map[int]Unread, now time.Time) {
 // for the group's own retry topic, which has messages of all its topics. A POP group has
 // a retry topic for each topic instead.
 func (b *brokerView) source(group, topic string) (source string, isWatched bool) {
-	if rest, isRetry := strings.CutPrefix(topic, "%RETRY%"+group); isRetry {
+	if rest, isRetry := strings.CutPrefix(topic, retryPrefix+group); isRetry {
 		if rest == "" {
 			return "", true
 		}
