@@ -144,6 +144,9 @@ type Service struct {
 	// IsForeign reports whether a group is known to read none of the topics. The service
 	// has no rights on other applications' groups, and that leaves no gap.
 	IsForeign func(group string) bool
+	// IsListed reports whether a group is known to read one of the topics. It may have
+	// no offsets yet.
+	IsListed func(group string) bool
 	// IsForeignBroker reports whether a broker is known to have none of the topics. It
 	// may be of another cluster, so it leaves no gap before it has shown a dead letter.
 	IsForeignBroker func(broker string) bool
@@ -162,7 +165,7 @@ func New(brokers Brokers, index Index, topics []string, timing txn.Timing) *Serv
 	never := func(string) bool { return false }
 
 	return &Service{
-		IsForeign: never, IsForeignBroker: never, IsRetired: never,
+		IsForeign: never, IsListed: never, IsForeignBroker: never, IsRetired: never,
 		brokers: brokers, index: index, topics: topics, timing: timing,
 	}
 }
@@ -184,7 +187,30 @@ func (s *Service) Count(ctx context.Context, f Filter) (Counts, error) {
 		return Counts{}, databaseError(err)
 	}
 
-	return Counts{Groups: groups, Detail: gaps.detail(), Unseen: gaps.groups()}, nil
+	counts := Counts{Groups: groups, Detail: gaps.detail(), Unseen: gaps.groups()}
+	if counts.Detail != "" || f.Tenant == nil || *f.Tenant != "" {
+		return counts, nil
+	}
+
+	// A principal without a tenant sees the activity of all tenants, so it would take a
+	// complete count for that of the whole service.
+	f.Tenant = nil
+	all, err := s.index.Count(context.WithoutCancel(ctx), s.narrow(f))
+	if err != nil {
+		return Counts{}, databaseError(err)
+	}
+	if sumOpen(all) > sumOpen(groups) {
+		counts.Detail = "tenants have open dead letters, which this key may not see"
+	}
+
+	return counts, nil
+}
+
+func sumOpen(groups []GroupCount) (n int64) {
+	for _, g := range groups {
+		n += g.Open
+	}
+	return n
 }
 
 // List returns up to limit dead letters that follow after, which may be nil. It

@@ -259,7 +259,8 @@ func TestForeignGroupIsNotRead(t *testing.T) {
 	f.topics = []string{"foreign"}
 	f.add("a", "a1")
 
-	f.wantReplay(deadletters.Replayed{})
+	f.wantOpen("", "")
+	f.wantReplay(deadletters.Replayed{Detail: "no broker knows a group billing in txsvc's topics, so check its name"})
 	f.wantRows(0)
 }
 

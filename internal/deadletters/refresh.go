@@ -8,23 +8,25 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 )
 
 // This file brings the index up to date.
 
 const (
-	// maxConcurrentGroups is the number of groups whose queues are read at the same time.
-	maxConcurrentGroups = 4
+	// maxConcurrentQueues is the number of one broker's queues that are read at the same time.
+	maxConcurrentQueues = 4
 
 	// missingRetention is how long the index keeps the letters of a broker that name
 	// servers do not list. If the broker returns later, its letters are open again.
 	missingRetention = 7 * 24 * time.Hour
 )
 
-// brokerError marks an error of Brokers, which leaves a gap and fails no request.
+// brokerError marks what the brokers do not show. It leaves a gap, and fails no request.
 type brokerError struct{ error }
 
 // gaps has the reasons why the index may lack dead letters, by group. The reason of
@@ -54,7 +56,8 @@ func (g *gaps) groups() []string {
 	return slices.Sorted(maps.Keys(g.reasons))
 }
 
-// detail names no group, because a principal may not be allowed to know it.
+// detail names no group but the caller's, because a principal may not be allowed to
+// know the others.
 func (g *gaps) detail() string {
 	if len(g.reasons) == 0 {
 		return ""
@@ -87,58 +90,100 @@ func (s *Service) refresh(ctx context.Context, only string) (*gaps, error) {
 		byGroup[c.Group] = append(byGroup[c.Group], c)
 	}
 
+	r := &refresher{Service: s, found: found, slots: make(map[string]*semaphore.Weighted)}
+	for _, broker := range brokers {
+		r.slots[broker] = semaphore.NewWeighted(maxConcurrentQueues)
+	}
+
 	var reads errgroup.Group
-	reads.SetLimit(maxConcurrentGroups)
 	for group, known := range byGroup {
 		reads.Go(func() error {
 			if len(known) == 0 {
-				if isOwn, err := s.readsOwnTopic(ctx, group, brokers, only != ""); !isOwn {
-					return found.add(group, err)
-				}
+				return found.add(group, r.refreshNewGroup(ctx, group, only != ""))
 			}
-			return s.refreshGroup(ctx, group, brokers, known, found)
+			return r.refreshGroup(ctx, group, known)
 		})
 	}
 
 	return found, reads.Wait()
 }
 
-// readsOwnTopic reports whether the group has offsets in a configured topic, so that
-// the dead letters of other applications are not read. A group without any offsets
-// counts only if the caller has named it.
-func (s *Service) readsOwnTopic(ctx context.Context, group string, brokers []string, isNamed bool) (bool, error) {
-	topics := make([][]string, len(brokers))
+// refresher is one call of refresh. Each broker has slots of its own, so a frozen
+// broker holds up no other.
+type refresher struct {
+	*Service
+	found *gaps
+	slots map[string]*semaphore.Weighted // by broker; has all that name servers list
+}
 
-	var reads errgroup.Group
-	for i, broker := range brokers {
-		reads.Go(func() (err error) {
-			topics[i], err = s.brokers.SubscribedTopics(ctx, Queue{group, broker})
-			if err != nil && s.IsForeignBroker(broker) {
-				return nil
-			}
-			return err
+// inSlot calls ask in one of the broker's slots. Once ctx has ended, it waits for none,
+// because ask then fails at once, with the error that users see.
+func (r *refresher) inSlot(ctx context.Context, broker string, ask func() error) error {
+	if r.slots[broker].Acquire(ctx, 1) == nil {
+		defer r.slots[broker].Release(1)
+	}
+	return ask()
+}
+
+// refreshNewGroup refreshes a group without a cursor as soon as one broker shows that
+// it has offsets in a configured topic. So the dead letters of other applications are
+// not read. A group without any offsets counts only if the caller has named it.
+func (r *refresher) refreshNewGroup(ctx context.Context, group string, isNamed bool) error {
+	var isOwn, hasOffsets atomic.Bool
+	var asks, reads errgroup.Group
+
+	for broker := range r.slots {
+		asks.Go(func() error {
+			return r.inSlot(ctx, broker, func() error {
+				topics, err := r.brokers.SubscribedTopics(ctx, Queue{group, broker})
+				if err != nil && r.IsForeignBroker(broker) {
+					return nil
+				}
+
+				if len(topics) > 0 {
+					hasOffsets.Store(true)
+				}
+				if slices.ContainsFunc(topics, r.isOwnTopic) && !isOwn.Swap(true) {
+					reads.Go(func() error { return r.refreshGroup(ctx, group, nil) })
+				}
+				return err
+			})
 		})
 	}
-	err := reads.Wait()
+	err := asks.Wait()
 
-	all := slices.Concat(topics...)
+	unknown := fmt.Errorf("no broker knows a group %s in txsvc's topics, so check its name", group)
 	switch {
-	case slices.ContainsFunc(all, func(topic string) bool { return slices.Contains(s.topics, topic) }):
-		return true, nil
-	case err != nil && !isNamed && s.IsForeign(group):
-		return false, nil
-	case err != nil:
-		return false, brokerError{err}
-	default:
-		return isNamed && len(all) == 0, nil
+	case isOwn.Load():
+		return reads.Wait()
+	case err != nil && !r.IsForeign(group):
+		return brokerError{err}
+	case !isNamed:
+		return nil
+	case err != nil: // nobody has granted a right on a misspelled name
+		return brokerError{fmt.Errorf("%w; %w", unknown, err)}
+	case hasOffsets.Load():
+		return brokerError{unknown}
 	}
+
+	if err := r.refreshGroup(ctx, group, nil); err != nil {
+		return err
+	}
+
+	cursors, err := r.index.Cursors(context.WithoutCancel(ctx), group)
+	if err != nil || len(cursors) > 0 || r.IsListed(group) {
+		return err
+	}
+	return brokerError{unknown}
 }
+
+func (s *Service) isOwnTopic(topic string) bool { return slices.Contains(s.topics, topic) }
 
 // refreshGroup asks all brokers, because an orderly consumer sends a dead letter to
 // any of them.
-func (s *Service) refreshGroup(ctx context.Context, group string, brokers []string, known []Cursor, found *gaps) error {
+func (r *refresher) refreshGroup(ctx context.Context, group string, known []Cursor) error {
 	cursors := make(map[string]Cursor)
-	for _, broker := range brokers {
+	for broker := range r.slots {
 		cursors[broker] = Cursor{Queue: Queue{group, broker}}
 	}
 	for _, c := range known {
@@ -148,10 +193,10 @@ func (s *Service) refreshGroup(ctx context.Context, group string, brokers []stri
 	var reads errgroup.Group
 	for broker, c := range cursors {
 		reads.Go(func() error {
-			if !slices.Contains(brokers, broker) {
-				return found.add(group, s.noteMissing(context.WithoutCancel(ctx), c))
+			if r.slots[broker] == nil {
+				return r.found.add(group, r.noteMissing(context.WithoutCancel(ctx), c))
 			}
-			return found.add(group, s.refreshQueue(ctx, c))
+			return r.found.add(group, r.inSlot(ctx, broker, func() error { return r.refreshQueue(ctx, c) }))
 		})
 	}
 

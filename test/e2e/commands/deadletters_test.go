@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/apache/rocketmq-client-go/v2/consumer"
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
@@ -71,11 +73,39 @@ func TestDeadLetters(t *testing.T) {
 	awaitDeadLetters(stranger.Start().Ready(), `^\{"groups":\[\],"complete":true`)
 
 	o.wantCommand("dead-letters replay --reason fixed --group "+mail, `^replayed 0 of 0 `)
+	for _, args := range []string{"list", "replay --reason fixed", "replay --reason look --dry-run"} {
+		out, err := servicetest.Command(t, []string{"TXSVC_URL=" + o.s.URL},
+			strings.Fields("dead-letters "+args+" --group biling")...)
+		if err == nil || !strings.Contains(out, "no broker knows a group biling") {
+			t.Errorf("%s: got %q (%v), want a failure that names the misspelled group", args, out, err)
+		}
+	}
+
 	_, err := e.DB.Exec(t.Context(), `UPDATE txsvc.dead_letters SET replayed_at = '2030-01-31 12:00Z'`)
 	if err != nil {
 		t.Fatal(err)
 	}
 	o.awaitCommand("tx get poison", billing+` had given the message up, and its dead letter was replayed at 2030-01-31T12:00`)
+}
+
+// TestUnreadReplayShows: a stopped gRPC group gets a replay, and returns with another
+// client, which reads another retry topic. The group's lag has the unread copy.
+func TestUnreadReplayShows(t *testing.T) {
+	t.Parallel()
+	g := newStoppedGroup(t)
+	o := onCall{Env: g.Env, s: g.Start().Ready()}
+	retries := remoting.RetryPrefix + g.name + "_" + g.Topic
+
+	g.giveUp(retries, "popped")
+	o.awaitCommand("dead-letters replay --reason fixed --group "+g.name, `^replayed 1 of 1 `)
+	startGroup(g.Env, g.name, "none")
+	awaitSurvey(o.s, `"consumers":1,"lag":1,.*"topic":"`+retries+`"`)
+
+	// The runbook's last step ends the stall.
+	if err := g.MQ.Admin().DeleteTopic(t.Context(), retries); err != nil {
+		t.Fatal(err)
+	}
+	awaitSurvey(o.s, `"consumers":1,"lag":0,.*"complete":true`)
 }
 
 // awaitDeadLetters waits for the answer, because the service waits only 2 s for brokers.

@@ -147,6 +147,19 @@ func TestReplayRespectsKeys(t *testing.T) {
 		}
 	}
 
+	// The console says "All is well" only after a complete count.
+	wantCount := func(key, want string) {
+		t.Helper()
+		await.Success(t, servicetest.ReadyTimeout, func() error {
+			if _, got := s.PageWithKey("/v1/dead-letters", keys[key]); !strings.Contains(got, want) {
+				return fmt.Errorf("%s: got %s, want %s", key, got, want)
+			}
+			return nil
+		})
+	}
+	wantCount("reader", `"complete":false,"detail":"tenants have open dead letters`)
+	wantCount("acme", `"complete":true`)
+
 	for _, step := range []struct{ key, args, want string }{
 		{"reader", "list --payload", "does not have the scope read:payload"},
 		{"operator", "list --payload --transaction plain", "customer-1\n  payload: \"plain\"\n"},
@@ -176,6 +189,7 @@ func TestReplayRespectsKeys(t *testing.T) {
 		t.Errorf("got %d audit records, want 3", got)
 	}
 
+	wantCount("reader", `"complete":true`)
 	status, got := s.PageWithKey("/v1/dead-letters", keys["acme"])
 	if status != http.StatusOK || !strings.Contains(got, `"count":1,`) || !strings.Contains(got, `"open":0,`) {
 		t.Errorf("the tenant's counts: got %d %s, want one that was replayed", status, got)
