@@ -40,22 +40,23 @@ var (
 // txsvc migrate up refuses to run beside a replica that works.
 const OldSchema = "the service's tables are missing or old: run txsvc migrate up"
 
-// The columns return those of the tables $1 that lack their primary key, and whether
+// queryKeyless returns those of the tables $1 that lack their primary key, and whether
 // the schema is old. A restore creates these keys after it has loaded all rows.
-const (
-	standingColumns = `coalesce(string_agg(c.relname, ', ' ORDER BY c.relname) FILTER (
+const queryKeyless = `SELECT coalesce(string_agg(c.relname, ', ' ORDER BY c.relname) FILTER (
 			WHERE (SELECT true FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary) IS NULL), ''),
-		(bool_or(c.relname = 'transactions') AND NOT bool_or(c.relname = 'dead_letters')) IS TRUE`
-	standingTables = ` FROM pg_catalog.pg_class c
-		WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relname = ANY ($1::name[])`
-
-	queryKeyless = `SELECT ` + standingColumns + standingTables
-)
+		(bool_or(c.relname = 'transactions') AND NOT bool_or(c.relname = 'dead_letters')) IS TRUE
+	FROM pg_catalog.pg_class c
+	WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relname = ANY ($1::name[])`
 
 // queryStanding is queryKeyless, and also returns whether a logical subscription
 // writes any of the tables $2.
-const queryStanding = `SELECT ` + standingColumns + `, bool_or(c.relname = ANY ($2::name[])
-	AND EXISTS (SELECT FROM pg_catalog.pg_subscription_rel r WHERE r.srrelid = c.oid)) IS TRUE` + standingTables
+const queryStanding = `SELECT coalesce(string_agg(c.relname, ', ' ORDER BY c.relname) FILTER (
+			WHERE (SELECT true FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary) IS NULL), ''),
+		(bool_or(c.relname = 'transactions') AND NOT bool_or(c.relname = 'dead_letters')) IS TRUE,
+		bool_or(c.relname = ANY ($2::name[])
+			AND EXISTS (SELECT FROM pg_catalog.pg_subscription_rel r WHERE r.srrelid = c.oid)) IS TRUE
+	FROM pg_catalog.pg_class c
+	WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relname = ANY ($1::name[])`
 
 // queryRestoring looks for a pg_restore, which creates triggers and foreign keys
 // after the primary keys.
