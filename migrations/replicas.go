@@ -22,7 +22,7 @@ const replicaWatchTime = 5 * time.Second
 // txsvc.current, so that lock stops only writers. Before there was txsvc.published,
 // only replicas wrote txsvc.transactions.
 const selectTrap = `WITH others AS (
-		SELECT application_name FROM pg_stat_activity
+		SELECT split_part(application_name, ' - ', 1) FROM pg_stat_activity
 		WHERE datname = current_database() AND usesysid IS NOT NULL AND application_name <> 'txsvc migrate')
 	SELECT coalesce(string_agg(format('LOCK TABLE txsvc.%I IN %s MODE;', name, mode), ''), '')
 	FROM (VALUES ('producers', 'EXCLUSIVE'), ('retired_brokers', 'ACCESS EXCLUSIVE'),
@@ -32,11 +32,12 @@ const selectTrap = `WITH others AS (
 			AND NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = 'txsvc'::regnamespace AND relname = 'published'))`
 
 // selectTrapped describes the sessions of replicas that wait for a table of the session
-// $1. Only some roles see the address.
+// $1. Only some roles see the address. PgBouncer can append " - " and an address to a
+// session's name.
 const selectTrapped = `SELECT coalesce(string_agg(concat('session ', pid, ' of the role ', usename,
 		' from ' || host(client_addr)), ', ' ORDER BY pid), '')
 	FROM pg_locks JOIN pg_stat_activity USING (pid)
-	WHERE NOT granted AND application_name = 'txsvc' AND (database, relation) IN (
+	WHERE NOT granted AND split_part(application_name, ' - ', 1) = 'txsvc' AND (database, relation) IN (
 		SELECT database, relation FROM pg_locks WHERE pid = $1 AND mode LIKE '%ExclusiveLock')`
 
 // ReplicaError means that Up has changed nothing, because a replica of an earlier

@@ -41,7 +41,7 @@ func wantRefusalUntilStop(t *testing.T, s site, url, poll string) {
 	t.Helper()
 	before := applied(t, s.url, migrations.Core)
 
-	conn := connect(t, url+"&application_name=txsvc")
+	conn := connect(t, url+"&application_name=txsvc%20-%20127.0.0.1:50000") // as PgBouncer can name it
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 
