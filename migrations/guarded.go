@@ -17,6 +17,11 @@ import (
 // into those functions. Migration 145 explains the gate.
 const guardedMark = "\n-- +txsvc guarded\n"
 
+// gateWayOut says what to do if a guarded migration never gets its locks. The
+// error may name no holder, because each attempt meets other transactions.
+const gateWayOut = "pause the programs whose transactions stay open after they have published, " +
+	"or have read the schema txsvc, and migrate again; see docs/operations.md#upgrading"
+
 // applyMissing applies the missing migrations of a set.
 func applyMissing(ctx context.Context, as logins, set Set, notify func(string)) error {
 	provider, err := newProvider(as.of(set), set)
@@ -34,10 +39,16 @@ func applyMissing(ctx context.Context, as logins, set Set, notify func(string)) 
 		}
 	}
 	for _, version := range guarded {
-		for _, target := range []int64{version - 1, version} {
-			if err := applyBesidePublishers(ctx, as, provider, target, notify); err != nil {
-				return err
-			}
+		if err := applyBesidePublishers(ctx, as, provider, version-1, notify); err != nil {
+			return err
+		}
+
+		err := applyBesidePublishers(ctx, as, provider, version, notify)
+		if isLockFailure(err) {
+			return fmt.Errorf("%w; %s", err, gateWayOut)
+		}
+		if err != nil {
+			return err
 		}
 	}
 

@@ -210,6 +210,68 @@ func TestCallsCrossTheGate(t *testing.T) {
 	}
 }
 
+// Long transactions that publish and overlap leave no moment for the guarded
+// migration. Up fails none of them, and names the way out.
+func TestUpNamesOverlappingPublishers(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, gateSchema)
+
+	const begin = `BEGIN; SELECT txsvc.publish('plain', 'k', 'x'::bytea)`
+	open := &caller{t: t, conn: connect(t, s.as("publisher"))}
+	next := &caller{t: t, conn: connect(t, s.as("publisher"))}
+	open.exec(begin)
+
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	err := migrations.UpTelling(ctx, s.as("owner"), func(what string) {
+		switch {
+		case strings.HasPrefix(what, "waiting for open transactions"):
+			next.exec(begin)
+			open.exec(`COMMIT`)
+			open, next = next, open
+		case strings.HasPrefix(what, "waiting for a lock"):
+			giveUp()
+		}
+	}, migrations.Core)
+	if want := "pause the programs"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q in it", err, want)
+	}
+
+	open.exec(`COMMIT`)
+	up(t, s.as("owner"), migrations.Core)
+}
+
+// The manual's query for waiting messages joins two views that migration 149
+// replaces. It must not end in a deadlock.
+func TestQueryCrossesChangeOfViews(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, gateSchema)
+	s.upLikeRelease("owner", 148)
+	conn := connect(t, s.as("owner"))
+
+	release := s.haltAfter("CREATE VIEW")
+	notices, done := s.upInBackground()
+	s.awaitBlocked("advisory", 1)
+
+	var running errgroup.Group
+	running.Go(func() error {
+		_, err := conn.Exec(t.Context(), `SELECT FROM txsvc.unsent u LEFT JOIN txsvc.current c ON c.id = u.id`)
+		return err
+	})
+	s.awaitBlocked("relation", 1)
+
+	release()
+	if err := running.Wait(); err != nil {
+		t.Errorf("the query: %v", err)
+	}
+	if err := receive(t, done, "end of the migration"); err != nil {
+		t.Error(err)
+	}
+	if len(notices) > 0 {
+		t.Errorf("got the notice %q, want none", <-notices)
+	}
+}
+
 // A statement publishes one row before migration 108 changes the language of
 // txsvc.publish, and one row after it.
 func TestStatementCrossesLanguageChange(t *testing.T) {

@@ -156,13 +156,14 @@ END $$;
 -- +goose StatementEnd
 
 -- Each producer has passed_before now. This comes last, because it locks the views.
+-- The manual's query locks them in the same order, so it cannot deadlock.
 -- +goose StatementBegin
 DO $$
 DECLARE
     fallback CONSTANT text := 'COALESCE(p.passed_before, p.visible_before)';
     name regclass;
 BEGIN
-    FOREACH name IN ARRAY ARRAY['txsvc.current', 'txsvc.unsent'] LOOP
+    FOREACH name IN ARRAY ARRAY['txsvc.unsent', 'txsvc.current'] LOOP
         CONTINUE WHEN strpos(pg_get_viewdef(name), fallback) = 0;
         EXECUTE format('CREATE OR REPLACE VIEW %s AS %s', name, replace(pg_get_viewdef(name), fallback, 'p.passed_before'));
     END LOOP;
