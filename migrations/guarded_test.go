@@ -175,7 +175,8 @@ func TestUpWaitsForTransactionsWithoutTheGate(t *testing.T) {
 }
 
 // Calls that begin during the guarded migration wait for it, and then use the new
-// names. So do transactions that begin during it, and call after the upgrade.
+// names, even if that takes longer than their lock_timeout. So do transactions
+// that begin during it, and call after the upgrade.
 func TestCallsCrossTheGate(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, gateSchema)
@@ -187,16 +188,22 @@ func TestCallsCrossTheGate(t *testing.T) {
 
 	var running errgroup.Group
 	for _, c := range waiting {
+		c.exec(`BEGIN; SET LOCAL lock_timeout = '1s'`)
 		running.Go(c.run)
 	}
 	for _, c := range late {
 		c.exec(`BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1`)
 	}
-	s.awaitBlocked("relation", len(waiting))
+	s.await(fmt.Sprintf(`SELECT count(*) = %d FROM pg_locks JOIN pg_stat_activity USING (pid)
+		WHERE datname = current_database() AND locktype = 'relation'
+			AND waitstart < clock_timestamp() - interval '1.1 s'`, len(waiting)))
 
 	release()
 	if err := running.Wait(); err != nil {
 		t.Errorf("a waiting call: %v", err)
+	}
+	for _, c := range waiting {
+		c.exec(`DO $$ BEGIN ASSERT current_setting('lock_timeout') = '1s'; END $$; COMMIT`)
 	}
 
 	for _, c := range late {

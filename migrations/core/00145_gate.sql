@@ -6,13 +6,19 @@
 -- an open transaction can even begin a body that has been replaced. So each body
 -- gets a gate: it first locks txsvc.topics, as the next migration does. A session
 -- that takes a table's lock reads all changes of the catalog. If the migration has
--- happened, the call starts again, and so runs the new body.
+-- happened, the call starts again, and so runs the new body. The migration limits
+-- the wait, so the caller's lock_timeout does not apply to it.
 -- +goose StatementBegin
 DO $$
 DECLARE
     gate CONSTANT text := $gate$\&
+DECLARE
+    callers_timeout CONSTANT text := current_setting('lock_timeout');
 BEGIN
+    PERFORM set_config('lock_timeout', '0', true);
     LOCK TABLE txsvc.topics IN ACCESS SHARE MODE;
+    PERFORM set_config('lock_timeout', callers_timeout, true);
+
     IF to_regclass('txsvc.seq') IS NOT NULL THEN
         RETURN txsvc.%I(%s);
     END IF;
