@@ -1960,7 +1960,7 @@ CREATE VIEW txsvc.current AS
     last_error,
     outbox,
     ordered,
-    seq AS line,
+    seq,
     abandoned,
     fenced,
     tenant

@@ -167,5 +167,9 @@ BEGIN
         CONTINUE WHEN strpos(pg_get_viewdef(name), fallback) = 0;
         EXECUTE format('CREATE OR REPLACE VIEW %s AS %s', name, replace(pg_get_viewdef(name), fallback, 'p.passed_before'));
     END LOOP;
+
+    IF EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'txsvc.current'::regclass AND attname = 'line') THEN
+        ALTER VIEW txsvc.current RENAME COLUMN line TO seq;
+    END IF;
 END $$;
 -- +goose StatementEnd

@@ -25,8 +25,7 @@ type database struct {
 
 const (
 	rowColumns = `id, kind, state, delivery, abandoned, shard_key, topic, tag, keys, properties,
-	broker, queue_id, selector, reason, uniq_key, result::text, rejection::text, created_at, decided_at,
-	(SELECT t.seq FROM txsvc.transactions t WHERE t.id = current.id),
+	broker, queue_id, selector, reason, uniq_key, result::text, rejection::text, created_at, decided_at, seq,
 	coalesce((SELECT max(h.detail) FROM txsvc.history h
 		WHERE h.transaction_id = id AND h.event = 'rerouted' AND h.detail LIKE '%declared gone for good%'), '')`
 	rowBatchSize = 5000
