@@ -89,6 +89,15 @@ const showSettings = `INSERT INTO late VALUES (1 / (@payload->>'n')::int) RETURN
 func TestSettingsOfABatch(t *testing.T) {
 	t.Parallel()
 
+	t.Run("direct", func(t *testing.T) { checkSettingsOfABatch(t, "", oneSession) })
+	t.Run("off by default", func(t *testing.T) {
+		checkSettingsOfABatch(t, pgtest.SetDefault(`synchronous_commit = off`)+`; `, oneSession)
+	})
+}
+
+func checkSettingsOfABatch(t *testing.T, ddl string, url func(string) string) {
+	t.Parallel()
+
 	const (
 		early, last, alone = `{"s":"3750ms 7500ms off"}`, `{"s":"3750ms 7500ms on"}`, `{"s":"1min 3s on"}`
 		failed             = ""
@@ -105,42 +114,27 @@ func TestSettingsOfABatch(t *testing.T) {
 		{[]int{1, 1, -1}, []string{early, early, failed}},
 	}
 
-	for _, way := range []string{"direct", "off by default", "pooler"} {
-		t.Run(way, func(t *testing.T) {
-			t.Parallel()
+	ddl += pgtest.LateGate + `; ` + pgtest.SetDefault(`lock_timeout = '3s'`)
+	e := pgtest.New(t, unhurried(), pgtest.WithURL(url), pgtest.WithTables(ddl),
+		pgtest.WithProgram("show", pgtest.SQL(t, showSettings)))
 
-			ddl := pgtest.LateGate + `; ` + pgtest.SetDefault(`lock_timeout = '3s'`)
-			if way == "off by default" {
-				ddl += `; ` + pgtest.SetDefault(`synchronous_commit = off`)
-			}
-			url := func(url string) string {
-				if way == "pooler" {
-					url = pgtest.PgBouncer(t, url, "transaction")
-				}
-				return oneSession(url)
-			}
-			e := pgtest.New(t, unhurried(), pgtest.WithURL(url), pgtest.WithTables(ddl),
-				pgtest.WithProgram("show", pgtest.SQL(t, showSettings)))
+	for i, tt := range tests {
+		e.Store.ForgetStats()
+		var attempts []*txn.Attempt
+		for j, n := range append(tt.n, 1) {
+			attempts = append(attempts, pgtest.Attempt("show", fmt.Sprint(i, "-", j), fmt.Sprintf(`{"n": %d}`, n)))
+		}
+		outcomes := together(t, e, attempts[:len(tt.n)]...)
+		outcomes = append(outcomes, e.Store.Run(t.Context(), attempts[len(tt.n)]))
 
-			for i, tt := range tests {
-				e.Store.ForgetStats()
-				var attempts []*txn.Attempt
-				for j, n := range append(tt.n, 1) {
-					attempts = append(attempts, pgtest.Attempt("show", fmt.Sprint(i, "-", j), fmt.Sprintf(`{"n": %d}`, n)))
-				}
-				outcomes := together(t, e, attempts[:len(tt.n)]...)
-				outcomes = append(outcomes, e.Store.Run(t.Context(), attempts[len(tt.n)]))
-
-				got := make([]string, len(outcomes))
-				for j, o := range outcomes {
-					if o.Kind == txn.OutcomeCommitted {
-						got[j] = string(o.Transaction.Result)
-					}
-				}
-				if diff := cmp.Diff(slices.Concat(tt.want, []string{alone}), got); diff != "" {
-					t.Errorf("n = %v (-want +got):\n%s", tt.n, diff)
-				}
+		got := make([]string, len(outcomes))
+		for j, o := range outcomes {
+			if o.Kind == txn.OutcomeCommitted {
+				got[j] = string(o.Transaction.Result)
 			}
-		})
+		}
+		if diff := cmp.Diff(slices.Concat(tt.want, []string{alone}), got); diff != "" {
+			t.Errorf("n = %v (-want +got):\n%s", tt.n, diff)
+		}
 	}
 }
