@@ -64,6 +64,14 @@ func (f *deadLetterFlags) fields(group string) (map[string]string, error) {
 	return fields, nil
 }
 
+// explainEmpty says that the flags may be why nothing was found. That is no error,
+// because a repeated replay finds nothing either.
+func (f *deadLetterFlags) explainEmpty(out output) {
+	if *f != (deadLetterFlags{}) {
+		out.notify("no dead letter matches the flags; list without them to compare topics, ids and times")
+	}
+}
+
 type deadLettersList struct {
 	Group string `help:"Only those of this consumer group."`
 	deadLetterFlags
@@ -126,6 +134,7 @@ func (c *deadLettersList) Run(ctx context.Context, out output) error {
 	}
 	if shown == 0 && !out.json {
 		fmt.Fprintln(out.stdout, "no "+strings.TrimPrefix(c.State+" ", "all ")+"dead letters")
+		c.explainEmpty(out)
 	}
 	return nil
 }
@@ -194,7 +203,7 @@ func printDeadLetter(out output, item []byte, isFirst bool) error {
 
 type deadLettersReplay struct {
 	Group  string `required:"" help:"The consumer group."`
-	Reason string `required:"" help:"Why, for the audit record."`
+	Reason string `help:"Why, for the audit record. Only a dry run needs none."`
 	deadLetterFlags
 	DryRun bool `help:"Only count, and change nothing."`
 	Again  bool `help:"Also those that were replayed before."`
@@ -263,7 +272,11 @@ func (c *deadLettersReplay) request() ([]byte, error) {
 		return nil, err
 	}
 
-	request := map[string]any{"reason": c.Reason, "dry_run": c.DryRun, "again": c.Again}
+	if c.Reason == "" && !c.DryRun {
+		return nil, errors.New("give --reason, for the audit record")
+	}
+
+	request := map[string]any{"reason": cmp.Or(c.Reason, "dry run"), "dry_run": c.DryRun, "again": c.Again}
 	for name, value := range fields {
 		request[name] = value
 	}
@@ -293,7 +306,9 @@ func (c *deadLettersReplay) report(out output, r *replayed) error {
 		return fmt.Errorf("%d dead letters stay open: %s", r.Failed, r.Detail)
 	case r.Detail != "":
 		return errors.New("txsvc cannot see all dead letters: " + r.Detail)
-	default:
-		return nil
+	case r.Selected == 0:
+		c.explainEmpty(out)
 	}
+
+	return nil
 }

@@ -41,3 +41,26 @@ func TestDeadLetterFlagsThatSelectNothing(t *testing.T) {
 		}
 	}
 }
+
+// A misspelled id must not look like success, and only a dry run needs no reason.
+func TestReplayOfNothing(t *testing.T) {
+	t.Parallel()
+
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, `{"result": {"selected": 0}}`)
+	}))
+	defer service.Close()
+
+	for flags, want := range map[string]string{
+		"--dry-run":                   "would replay 0 of 0 dead letters for billing\n<nil>",
+		"--reason x --message-id abc": "txsvc: no dead letter matches the flags",
+		"--message-id abc":            "give --reason",
+	} {
+		var out strings.Builder
+		args := strings.Fields("dead-letters replay --group billing --url " + service.URL + " " + flags)
+		err := run(t.Context(), server.Code{}, args, &out, &out)
+		if got := out.String() + fmt.Sprint(err); !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q in it", flags, got, want)
+		}
+	}
+}

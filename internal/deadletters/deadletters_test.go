@@ -260,7 +260,7 @@ func TestForeignGroupIsNotRead(t *testing.T) {
 	f.add("a", "a1")
 
 	f.wantOpen("", "")
-	f.wantReplay(deadletters.Replayed{Detail: "no broker knows a group billing in txsvc's topics, so check its name"})
+	f.wantReplay(deadletters.Replayed{Detail: "no broker knows a group billing in txsvc's topics, so check its name, or let it read first"})
 	f.wantRows(0)
 }
 

@@ -152,7 +152,7 @@ func (r *refresher) refreshNewGroup(ctx context.Context, group string, isNamed b
 	}
 	err := asks.Wait()
 
-	unknown := fmt.Errorf("no broker knows a group %s in txsvc's topics, so check its name", group)
+	unknown := fmt.Errorf("no broker knows a group %s in txsvc's topics, so check its name, or let it read first", group)
 	switch {
 	case isOwn.Load():
 		return reads.Wait()

@@ -37,7 +37,7 @@ func TestUnknownGroup(t *testing.T) {
 		}
 	}
 
-	const unknown = "no broker knows a group biling in txsvc's topics, so check its name"
+	const unknown = "no broker knows a group biling in txsvc's topics, so check its name, or let it read first"
 	want("") // it has offsets
 
 	f.topics = nil
