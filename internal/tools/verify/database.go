@@ -170,21 +170,26 @@ func truncateRejection(message string) string {
 	return strings.ToValidUTF8(message[:maxLength], "") + "…"
 }
 
+// countPending counts the pending rows between two ids. Only the rows beyond a
+// watermark can be both tracked and pending. With a join in place of OFFSET 0 and the
+// subquery, PostgreSQL would compute the state of every row.
+const countPending = `SELECT (SELECT count(*) FROM txsvc.transactions
+		WHERE delivery = 'pending' AND id > $1 COLLATE "C" AND id < $2 COLLATE "C")
+	+ (SELECT count(*) FROM txsvc.producers p, LATERAL (
+			SELECT id, delivery, uniq_key FROM txsvc.transactions
+			WHERE created_at >= p.visible_before AND created_at < p.ceiling OFFSET 0) t
+		WHERE t.delivery = 'tracked' AND left(t.uniq_key, 20) = p.prefix
+			AND t.id > $1 COLLATE "C" AND t.id < $2 COLLATE "C"
+			AND (SELECT c.delivery FROM txsvc.current c WHERE c.id = t.id) = 'pending')`
+
 func (d *database) pending(ctx context.Context) (n int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 
-	// The condition delivery = 'pending' lets PostgreSQL use the partial index
-	// of pending rows.
-	const sql = `SELECT (SELECT count(*) FROM txsvc.transactions
-			WHERE delivery = 'pending' AND id > $1 COLLATE "C" AND id < $2 COLLATE "C")
-		+ (SELECT count(*) FROM txsvc.producers p JOIN txsvc.transactions t
-			ON t.created_at >= p.visible_before AND t.created_at < p.ceiling AND left(t.uniq_key, 20) = p.prefix
-			WHERE t.delivery = 'tracked' AND t.id > $1 COLLATE "C" AND t.id < $2 COLLATE "C"
-				AND EXISTS (SELECT FROM txsvc.current c WHERE c.id = t.id AND c.delivery = 'pending'))`
-
-	err = d.pool.QueryRow(ctx, sql, d.minID, d.maxID).Scan(&n)
-	return n, err
+	if err := d.pool.QueryRow(ctx, countPending, d.minID, d.maxID).Scan(&n); err != nil {
+		return 0, fmt.Errorf("counting the pending rows: %w", err)
+	}
+	return n, nil
 }
 
 // tableNamePattern matches valid names of business tables.

@@ -2,6 +2,7 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -124,5 +125,43 @@ func assertChangesAreRead(t *testing.T, conn *pgx.Conn, d *database, p *plan) {
 	err = d.readChanges(t.Context(), "things", []string{p.id(3), "x"}, take)
 	if err != nil || len(ids) != 1 || ids[0] != p.id(3) {
 		t.Errorf("got %v, %v, want %s", ids, err, p.id(3))
+	}
+}
+
+// The count of pending rows reads no row that a watermark has passed, because a
+// long run has millions of them.
+func TestPendingSkipsPassedRows(t *testing.T) {
+	t.Parallel()
+	invariants.Waive(t, "the rows have only the columns that the count reads", "decided_at")
+
+	conn, err := pgx.Connect(t.Context(), stacktest.NewMigrated(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close(context.Background()) })
+
+	_, err = conn.Exec(t.Context(), `
+		INSERT INTO txsvc.producers (prefix, visible_before, ended_before, passed_before, ceiling)
+			VALUES (repeat('A', 20), now(), now(), now(), now() + interval '3 s');
+		INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id,
+				selector, reason, uniq_key, commit_log_offset, queue_offset, body, created_at)
+			SELECT 'v-' || n, 'k', 'committed', 'tracked', 's', 'topic', '', 'broker-a', 3,
+				'hash', 'r', repeat('A', 20) || lpad(n::text, 12, '0'), 0, 0, 'x', now() + (2 - n) * interval '1 ms'
+			FROM generate_series(0, 4999) n;
+		ANALYZE txsvc.transactions`)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var pending int
+	var plans []struct {
+		Plan struct {
+			Buffers int `json:"Shared Hit Blocks"`
+		}
+	}
+	err = errors.Join(conn.QueryRow(t.Context(), countPending, "v-", "v.").Scan(&pending),
+		conn.QueryRow(t.Context(), `EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) `+countPending, "v-", "v.").Scan(&plans))
+	if err != nil || pending != 3 || plans[0].Plan.Buffers > 50 {
+		t.Errorf("got %d pending rows from %+v (%v), want 3 from at most 50 buffers", pending, plans, err)
 	}
 }
