@@ -15,7 +15,9 @@ import (
 
 const (
 	connections = 16
-	perRound    = 1500 // messages
+	// A scrape and the background allocate a few thousand times in each round. A
+	// published message needs only about ten allocations, so its rounds are larger.
+	requestsPerRound, publishedPerRound = 1500, 15000
 	// Background work grows with a round's duration, and the first round opens
 	// sessions. So the lowest round counts.
 	rounds = 3
@@ -35,29 +37,34 @@ func allocations(e *servicetest.Env, s *servicetest.Service, c *client, w way) (
 			servicetest.SumOf(e.T, page, "go_memstats_alloc_bytes_total")
 	}
 
+	n := requestsPerRound
+	if w.kind == "" {
+		n = publishedPerRound
+	}
+
 	count, bytes = math.Inf(1), math.Inf(1)
 	for range rounds {
 		countBefore, bytesBefore := totals()
-		must(e.T, sendRound(e.T, c, w))
+		must(e.T, sendRound(e.T, c, w, n))
 		awaitSent(e)
 		countAfter, bytesAfter := totals()
 
-		count = min(count, (countAfter-countBefore)/perRound)
-		bytes = min(bytes, (bytesAfter-bytesBefore)/perRound)
+		count = min(count, (countAfter-countBefore)/float64(n))
+		bytes = min(bytes, (bytesAfter-bytesBefore)/float64(n))
 	}
 
 	return count, bytes
 }
 
-func sendRound(t *testing.T, c *client, w way) error {
+func sendRound(t *testing.T, c *client, w way, n int) error {
 	prefix := newID()
 	if w.kind == "" {
-		return c.publishMany(t.Context(), w, prefix, perRound)
+		return c.publishMany(t.Context(), w, prefix, n)
 	}
 
 	var senders errgroup.Group
 	senders.SetLimit(connections)
-	for i := range perRound {
+	for i := range n {
 		senders.Go(func() error { return c.send(t.Context(), w, fmt.Sprint(prefix, i)) })
 	}
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"math"
 	"net/http"
 	"path/filepath"
 	"testing"
@@ -27,7 +28,7 @@ func TestMain(m *testing.M) { servicetest.Run(m) }
 func TestCounts(t *testing.T) {
 	got := make(table)
 	for _, w := range ways {
-		got[w.name] = make(map[string]int)
+		got[w.name] = make(map[string]float64)
 	}
 
 	t.Run(oldest, func(t *testing.T) { measure(t, oldest, got) })
@@ -60,8 +61,8 @@ func measure(t *testing.T, version string, got table) {
 		s, c := start(e, e.DatabaseURL)
 		for _, w := range ways[1:] {
 			count, bytes := allocations(e, s, c, w)
-			got[w.name][allocationsUnit] = int(count + 0.5)
-			got[w.name][bytesUnit] = int(bytes + 0.5)
+			got[w.name][allocationsUnit] = math.Round(10*count) / 10
+			got[w.name][bytesUnit] = math.Round(bytes)
 		}
 		s.Stop()
 	}
@@ -76,7 +77,7 @@ func measure(t *testing.T, version string, got table) {
 
 	counter := restartCounting(t, stack, tap.prepared)
 	for _, w := range ways {
-		got[w.name][instructionsUnit(version)] = int(counter.instructions(t, recordings[w.name])/1000 + 0.5)
+		got[w.name][instructionsUnit(version)] = math.Round(counter.instructions(t, recordings[w.name]) / 1000)
 	}
 
 	const all = warmUp + counted

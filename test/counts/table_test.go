@@ -28,7 +28,7 @@ var (
 func instructionsUnit(version string) string { return "thousand instructions on " + version }
 
 // table has the counts for one message, by way and unit.
-type table map[string]map[string]int
+type table map[string]map[string]float64
 
 func readTable() (table, error) {
 	text, err := os.ReadFile(file)
@@ -75,13 +75,13 @@ func (t table) String() string {
 func (t table) changesFrom(stored table) (changes []string) {
 	for _, w := range ways {
 		for _, unit := range units {
-			before := float64(stored[w.name][unit])
+			before := stored[w.name][unit]
 			if scale := stored[reference][unit]; scale > 0 {
-				before *= float64(t[reference][unit]) / float64(scale)
+				before *= t[reference][unit] / scale
 			}
 
-			if got := t[w.name][unit]; got > 0 && float64(got) >= before*maxGrowth {
-				changes = append(changes, fmt.Sprintf("%s: got %d %s, want less than a tenth above %.0f",
+			if got := t[w.name][unit]; got > 0 && got >= before*maxGrowth {
+				changes = append(changes, fmt.Sprintf("%s: got %v %s, want less than a tenth above %.5g",
 					w.name, got, unit, before))
 			}
 		}
