@@ -62,6 +62,17 @@ func sendRound(t *testing.T, c *client, w way, n int) error {
 		return c.publishMany(t.Context(), w, prefix, n)
 	}
 
+	// Further messages leave in batches whose size follows the machine's speed. So
+	// they wait for the round's end, and leave in full batches.
+	if w.kind == "further" {
+		hold, err := c.db.Begin(t.Context())
+		must(t, err)
+		defer func() { must(t, hold.Rollback(t.Context())) }()
+
+		_, err = hold.Exec(t.Context(), `LOCK TABLE txsvc.sending IN EXCLUSIVE MODE`)
+		must(t, err)
+	}
+
 	var senders errgroup.Group
 	senders.SetLimit(connections)
 	for i := range n {
