@@ -56,6 +56,10 @@ func byName(script, name string) string {
 // completeLine prints the words that can end a command line, if a shell has
 // passed one in the variable COMP_LINE.
 func completeLine(parser *kong.Kong) (asked bool, err error) {
+	if os.Getenv("COMP_LINE") == "" {
+		return false, nil
+	}
+
 	root, err := kongcompletion.Command(parser)
 	if err != nil {
 		return false, err
