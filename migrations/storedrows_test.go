@@ -258,7 +258,7 @@ func TestProducersGetWatermarks(t *testing.T) {
 		t.Errorf("the half message of the process without a watermark: got own %t, %v, want true", own, err)
 	}
 
-	// That process keeps nobody from tracking rows.
+	// The stored process keeps nobody from tracking rows.
 	e.Store.StartTracking(t)
 	e.Store.CommitTracked(t, "new")
 	assertEqual(t, "new tracked rows", e.Count(`txsvc.transactions WHERE id = 'new' AND delivery = 'tracked'`), 1)

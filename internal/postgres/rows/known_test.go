@@ -46,7 +46,7 @@ func TestFindTakesOneRoundTrip(t *testing.T) {
 }
 
 // A session keeps the plan that it has made for an empty table until the next ANALYZE.
-// That plan must use the index, because the table may be large by then.
+// The plan must use the index, because the table may be large by then.
 func TestCheckOfAnIDIsPlannedOnceWithTheIndex(t *testing.T) {
 	t.Parallel()
 
