@@ -41,9 +41,6 @@ func TestReplayReachesNoGroupWithTheSameRetryTopic(t *testing.T) {
 		letters, _, _ = f.client.ReadDeadLetters(ctx, q, 0)
 		return len(letters) == 1
 	})
-	if f.client.remote.BrokerVersion(q.Broker) < remoting.VersionTimer {
-		t.Skip("only RocketMQ 5 has gRPC consumers")
-	}
 
 	hand := func(dryRun bool) error {
 		return f.client.NewCourier(q, deadletters.CourierOptions{DryRun: dryRun}).Hand(ctx, &letters[0])
