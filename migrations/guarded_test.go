@@ -217,6 +217,61 @@ func TestCallsCrossTheGate(t *testing.T) {
 	}
 }
 
+// Transactions that read a view and then publish wait at the gate before they hold a
+// table, so the first attempt of the guarded migration gets all its locks.
+func TestReadersWaitAtTheGate(t *testing.T) {
+	t.Parallel()
+	for _, view := range []string{"txsvc.current", "txsvc.unsent"} {
+		t.Run(view, func(t *testing.T) {
+			t.Parallel()
+			s := newShop(t, gateSchema)
+
+			read := `SELECT count(*) = 0 FROM ` + view + ` WHERE id = $1`
+			fresh := &caller{t: t, conn: connect(t, s.as("owner")), call: read}
+			cached := &caller{t: t, conn: connect(t, s.as("owner")), call: read}
+			for range 8 {
+				if err := cached.run(); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			release := s.haltAfter("ALTER SEQUENCE") // the first change behind the gate
+			_, done := s.upInBackground()
+			s.awaitBlocked("advisory", 1)
+
+			var running errgroup.Group
+			for _, c := range []*caller{fresh, cached} {
+				c.exec(`BEGIN`)
+				running.Go(func() error {
+					if err := c.run(); err != nil {
+						return err
+					}
+					_, err := c.conn.Exec(t.Context(), `SELECT txsvc.publish('plain', 'k', 'x'::bytea); COMMIT`)
+					return err
+				})
+			}
+			s.awaitBlocked("relation", 2)
+
+			var held []string
+			err := connect(t, s.url).QueryRow(t.Context(), `SELECT array_agg(DISTINCT relname::text)
+				FROM pg_locks JOIN pg_class c ON c.oid = relation
+				WHERE pid IN ($1, $2) AND granted AND relkind = 'r' AND relnamespace = 'txsvc'::regnamespace`,
+				fresh.conn.PgConn().PID(), cached.conn.PgConn().PID()).Scan(&held)
+			if err != nil || len(held) > 0 {
+				t.Errorf("got the held tables %v (%v), want none", held, err)
+			}
+
+			release()
+			if err := running.Wait(); err != nil {
+				t.Errorf("a reader: %v", err)
+			}
+			if err := receive(t, done, "end of the migration"); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
 // Long transactions that publish and overlap leave no moment for the guarded
 // migration. Up fails none of them, and names the way out.
 func TestUpNamesOverlappingPublishers(t *testing.T) {
@@ -339,7 +394,7 @@ func publishThroughUpgrade(t *testing.T, s site, url string, schema int64) {
 		{`BEGIN`, inOrder},
 		{`BEGIN ISOLATION LEVEL REPEATABLE READ`, `SELECT 1`, `SAVEPOINT s`, inOrder},
 		{`BEGIN ISOLATION LEVEL REPEATABLE READ`, `SELECT pg_sleep(0.05)`, `SELECT txsvc.publish('plain', $1, 'x')`},
-		// This session holds a table that the migration needs, and then comes to the gate.
+		// This session holds tables that the migration needs before it publishes.
 		{`BEGIN`, `SELECT FROM txsvc.current WHERE id = $1`, `SELECT txsvc.publish('plain', $1, 'x')`},
 		// More keys than a transaction holds by advisory locks.
 		{`BEGIN`, `SELECT txsvc.publish('ordered', $1::text || n, 'x') FROM generate_series(1, 66) AS n`,
@@ -352,8 +407,12 @@ func publishThroughUpgrade(t *testing.T, s site, url string, schema int64) {
 	}
 
 	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
 	publishers, ctx := errgroup.WithContext(ctx)
+	defer func() { // after a failure too, because the test's cleanup closes their connections
+		stop()
+		_ = publishers.Wait()
+	}()
+
 	commits := make([]atomic.Int64, len(transactions))
 	for i, statements := range transactions {
 		conn := connect(t, url)

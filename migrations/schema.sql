@@ -1977,32 +1977,32 @@ CREATE VIEW txsvc.unsent AS
     created_at,
     keys,
     properties
-   FROM ( SELECT COALESCE(p.id, p.uniq_key) AS id,
-            p.topic,
-            p.shard_key,
-            NULLIF(p.tag, ''::text) AS tag,
-            p.body,
-            ( SELECT COALESCE(t.requested_at, t.deliver_at) AS "coalesce"
-                   FROM txsvc.transactions t
-                  WHERE p.reserved AND t.id = p.id) AS deliver_at,
-            p.tenant,
-            p.created_at,
-            p.keys,
-            p.properties
-           FROM txsvc.published p
-        UNION ALL
-         SELECT t.id,
+   FROM ( SELECT t.id,
             t.topic,
             t.shard_key,
-            NULLIF(t.tag, ''::text) AS "nullif",
-            COALESCE(t.body, convert_to(COALESCE(t.result::text, 'null'::text), 'UTF8'::name)) AS "coalesce",
-            COALESCE(t.requested_at, t.deliver_at) AS "coalesce",
+            NULLIF(t.tag, ''::text) AS tag,
+            COALESCE(t.body, convert_to(COALESCE(t.result::text, 'null'::text), 'UTF8'::name)) AS body,
+            COALESCE(t.requested_at, t.deliver_at) AS deliver_at,
             t.tenant,
             t.created_at,
             t.keys,
             t.properties
            FROM txsvc.transactions t
           WHERE t.delivery = 'scheduled'::text OR t.delivery = 'pending'::text AND (t.broker <> ''::text OR t.lease_until IS NOT NULL)
+        UNION ALL
+         SELECT COALESCE(p.id, p.uniq_key) AS "coalesce",
+            p.topic,
+            p.shard_key,
+            NULLIF(p.tag, ''::text) AS "nullif",
+            p.body,
+            ( SELECT COALESCE(t.requested_at, t.deliver_at) AS "coalesce"
+                   FROM txsvc.transactions t
+                  WHERE p.reserved AND t.id = p.id) AS "coalesce",
+            p.tenant,
+            p.created_at,
+            p.keys,
+            p.properties
+           FROM txsvc.published p
         UNION ALL
          SELECT t.id,
             t.topic,

@@ -10,7 +10,7 @@ LOCK TABLE txsvc.topics, txsvc.published, txsvc.transactions, txsvc.held_lines, 
 -- Close the gate of migration 145. Calls wait for less than the second after which
 -- PostgreSQL looks for deadlocks, and may then fail one of them.
 SET LOCAL lock_timeout = '800ms';
-LOCK TABLE txsvc.topics IN ACCESS EXCLUSIVE MODE;
+LOCK TABLE txsvc.transactions IN ACCESS EXCLUSIVE MODE;
 
 -- Only readers can still hold the other tables, and one of them may wait at the gate.
 SET LOCAL lock_timeout = '20ms';
