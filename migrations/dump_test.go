@@ -84,7 +84,7 @@ func TestUpgradeKeepsHandMadeRights(t *testing.T) {
 			ASSERT has_function_privilege('txsvc.refuse_missing_result()', 'EXECUTE');
 		END $$;
 		SELECT txsvc.save_settings(false, ARRAY(SELECT txsvc.readable_settings('{timezone}')));
-		INSERT INTO txsvc.topics (name, ordered, selector, key_seed, asleep) VALUES ('t', true, 'hash', 0, true);
+		INSERT INTO txsvc.topics (name, ordered, selector, asleep) VALUES ('t', true, 'hash', true);
 		SELECT txsvc.publish('t', 'k', 'x'), txsvc.cancel(txsvc.schedule('t', 'k', 'x', now() + interval '1 hour'))`)
 	execSQL(t, s.as("reader"),
 		`DO $$ BEGIN ASSERT NOT has_table_privilege('txsvc.receipts', 'INSERT, UPDATE, DELETE'); END $$`)

@@ -77,7 +77,7 @@ func (s site) wantWorking() {
 	s.wantOneOwner()
 
 	execSQL(s.t, s.as("service"), `DELETE FROM txsvc.known_queues; TABLE txsvc.unsent; TABLE txsvc.history_n_seq;
-		INSERT INTO txsvc.topics VALUES ('t', true, 'hash', now(), 0); UPDATE txsvc.topics SET asleep = true;
+		INSERT INTO txsvc.topics VALUES ('t', true, 'hash', now()); UPDATE txsvc.topics SET asleep = true;
 		DO $$ BEGIN
 			ASSERT NOT has_table_privilege('txsvc.api_keys', 'INSERT, UPDATE, DELETE');
 			ASSERT NOT has_table_privilege('txsvc.migrations_core', 'INSERT, UPDATE, DELETE');
@@ -131,6 +131,8 @@ func TestMixedOwnersAreRepaired(t *testing.T) {
 		"by migrate grants": func(s site) {
 			upgradedBy(s, "superuser")
 			s.grant()
+			s.wantOneOwner()
+			up(s.t, s.as("owner"), migrations.Core)
 		},
 		"after the owner's try": func(s site) {
 			upgradedBy(s, "superuser")

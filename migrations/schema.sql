@@ -333,7 +333,6 @@ CREATE TABLE txsvc.topics (
     ordered boolean NOT NULL,
     selector text NOT NULL,
     declared_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
-    key_seed bigint NOT NULL,
     origin bytea NOT NULL DEFAULT SUBSTRING(uuid_send(gen_random_uuid()) FROM 1 FOR 6),
     asleep boolean NOT NULL DEFAULT false,
     proxied boolean NOT NULL DEFAULT false,
@@ -486,11 +485,10 @@ BEGIN
         END IF;
     END IF;
 
-    IF length(body) > 4000000 OR NOT txsvc.is_utf8()
-            OR octet_length(parent) > 319 OR parent LIKE ANY (E''!007B!0025!005Cx01!0025,!0025!005Cx02!0025}'') THEN
+    IF length(body) > 4000000 OR NOT txsvc.is_utf8() THEN
         PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, parent) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent) THEN
             PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
@@ -973,10 +971,9 @@ BEGIN
             USING ERRCODE = ''invalid_parameter_value'';
     END IF;
 
-    INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
+    INSERT INTO txsvc.topics (name, ordered, selector)
         VALUES (topic, ordered,
-            coalesce(''!007B"type":"java_hash","key_type":"'' || key_type || ''"}'', ''!007B"type":"hash"}''),
-            txsvc.key_lock(-3750763034362895579, chr(length(topic)) || topic))
+            coalesce(''!007B"type":"java_hash","key_type":"'' || key_type || ''"}'', ''!007B"type":"hash"}''))
         ON CONFLICT DO NOTHING;
 
     -- The new row keeps other sessions from adding the batch lease, too. A retired
@@ -1097,13 +1094,14 @@ CREATE OR REPLACE FUNCTION txsvc.grant_publish(publisher name, topics text[])
 AS 'SELECT txsvc.grant_publish($1, NULL, $2)';
 
 CALL txsvc.run_escaped('
-CREATE OR REPLACE FUNCTION txsvc.has_plain_fields(tag text, keys text[], properties jsonb, selector_arg jsonb)
+CREATE OR REPLACE FUNCTION txsvc.has_plain_fields(tag text, keys text[], properties jsonb, selector_arg jsonb, parent text)
  RETURNS boolean
  LANGUAGE sql
  STABLE
 AS $function$
     SELECT (selector_arg IS NOT NULL
         OR octet_length(tag) > 127 OR octet_length(array_to_string(keys, '''')) > 1000 OR '''' = ANY (keys)
+        OR octet_length(parent) > 319 OR parent LIKE ANY (E''!007B!0025!005Cx01!0025,!0025!005Cx02!0025}'')
         OR concat(tag, array_to_string(keys, '''', '' '')) ~ ''[^!0021-)+-!007B}~]'' -- a null key becomes a space
         OR jsonb_typeof(properties) <> ''object'' OR pg_column_size(properties #> ''!007B}'') > 10000
         OR properties @!003F E''strict $.keyvalue() !003F (@.key == "traceparent" || @.value.type() !0021= "string"
@@ -1190,11 +1188,10 @@ CREATE OR REPLACE FUNCTION txsvc.is_plain_call(caller name, shard_key text, body
 AS $function$
     SELECT NOT (proxied OR binds) AND selector NOT LIKE ''!0025"key_type"!0025''
         AND txsvc.may_publish(caller) AND caller = session_user AND NOT txsvc.was_bound(caller)
-        AND octet_length(shard_key) <= 255 AND shard_key NOT LIKE ALL (E''!007B"",!0025!005Cx01!0025,!0025!005Cx02!0025}'')
+        AND shard_key NOT LIKE ALL (ARRAY['''', E''!0025!005Cx01!0025'', E''!0025!005Cx02!0025'', repeat(''_'', 256) || ''!0025''])
         AND body <> '''' AND length(body) <= 4000000
-        AND ('''' <> ANY (ARRAY[current_setting(''txsvc.tenant'', true), current_setting(''txsvc.parent'', true),
-            current_setting(''txsvc.key_topics'', true)])) IS NOT TRUE
-        AND current_setting(''transaction_read_only'') = ''off''
+        AND concat(current_setting(''txsvc.tenant'', true), current_setting(''txsvc.key_topics'', true), -- both empty
+            current_setting(''transaction_read_only'')) = ''off''
         AND txsvc.is_utf8()
 $function$;
 ');
@@ -1234,42 +1231,40 @@ CREATE OR REPLACE FUNCTION txsvc.is_utf8()
  IMMUTABLE
 RETURN (getdatabaseencoding() = 'UTF8'::name);
 
-CREATE OR REPLACE FUNCTION txsvc.key_lock(seed bigint, shard_key text)
+CREATE OR REPLACE FUNCTION txsvc.key_lock(topic text, shard_key text)
  RETURNS bigint
- LANGUAGE plpgsql
- IMMUTABLE STRICT
-AS '
-DECLARE
-    bytes bytea := convert_to(shard_key, ''UTF8'');
-    high  bigint := seed >> 40;
-    low   bigint := seed;
-BEGIN
-    FOR i IN 0 .. length(bytes) - 1 LOOP
-        low := ((low & 1099511627775) # get_byte(bytes, i)) * 435;
-        high := (high * 435 + low / 435 + (low >> 40)) & 16777215;
-    END LOOP;
-    RETURN (high << 40) | (low & 1099511627775);
-END ';
+ LANGUAGE sql
+ IMMUTABLE
+RETURN hashtextextended((shard_key COLLATE "C"), hashtextextended((topic COLLATE "C"), (0)::bigint));
 
-CREATE OR REPLACE FUNCTION txsvc.lock_key(key bigint)
- RETURNS void
+CREATE OR REPLACE FUNCTION txsvc.lock_further_key(key bigint)
+ RETURNS boolean
  LANGUAGE plpgsql
 AS '
 DECLARE
-    locked text := coalesce(pg_catalog.current_setting(''txsvc.locked_keys'', true), '''');
+    locked text := pg_catalog.current_setting(''txsvc.locked_keys'');
     entry  text := pg_catalog.lpad(pg_catalog.to_hex(key), 17);
-    unused boolean; -- an assignment costs less than PERFORM
 BEGIN
     IF pg_catalog.strpos(locked, entry) = 0 THEN
-        IF pg_catalog.octet_length(locked) < 64 * 17 THEN
+        IF pg_catalog.octet_length(locked) < 63 * 17 THEN
             locked := pg_catalog.set_config(''txsvc.locked_keys'', locked || entry, true);
         ELSIF txsvc.hold_key_by_row(key) THEN
-            RETURN;
+            RETURN true;
         END IF;
     END IF;
 
-    unused := txsvc.await_key(key);
+    RETURN txsvc.await_key(key);
 END ';
+
+CREATE OR REPLACE FUNCTION txsvc.lock_key(key bigint)
+ RETURNS boolean
+ LANGUAGE sql
+AS '
+    SELECT CASE
+        WHEN pg_catalog.current_setting(''txsvc.locked_keys'', true) <> '''' THEN txsvc.lock_further_key(key)
+        WHEN pg_catalog.set_config(''txsvc.locked_keys'', ''first'', true) IS NOT NULL THEN txsvc.await_key(key)
+    END
+';
 
 CREATE OR REPLACE FUNCTION txsvc.may_be_lost()
  RETURNS boolean
@@ -1375,33 +1370,32 @@ DECLARE
     at       timestamptz := clock_timestamp();
     in_order boolean;
     notifies boolean;
-    seed     bigint;
     origin   bytea;
     proxied  boolean;
     selector text;
     binds    boolean;
     owner    text; -- the tenant
-    parent   text;
+    parent   text := nullif(current_setting(''txsvc.parent'', true), '''');
     trace    text;
+    key      bigint;
     seq      bigint;
     made     text; -- the generated id
     message  text; -- the id with its tenant, if it differs from made
     content  bytea;
     reused   boolean;
-    unused   text; -- an assignment costs less than PERFORM
+    unused   boolean; -- an assignment costs less than PERFORM
 BEGIN
-    SELECT t.ordered, t.asleep, t.key_seed, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
-        INTO in_order, notifies, seed, origin, proxied, selector, binds
+    SELECT t.ordered, t.asleep, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
+        INTO in_order, notifies, origin, proxied, selector, binds
         FROM txsvc.topics t
         WHERE t.name = topic;
 
     IF txsvc.is_plain_call(caller, shard_key, body, proxied, selector, binds) IS NOT TRUE THEN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
-        parent := nullif(current_setting(''txsvc.parent'', true), '''');
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
-            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, parent) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
 
@@ -1418,7 +1412,8 @@ BEGIN
 
     -- Lock the key first, so that its sequence numbers are in the order of the commits.
     IF in_order THEN
-        unused := txsvc.lock_key(txsvc.key_lock(seed, shard_key));
+        key := txsvc.key_lock(topic, shard_key);
+        unused := txsvc.lock_key(key);
     END IF;
     seq := nextval(''txsvc.seq'');
     made := txsvc.message_id(origin, seq, at AT TIME ZONE ''UTC'');
@@ -1720,7 +1715,7 @@ DECLARE
     selector text;
     binds    boolean;
     owner    text; -- the tenant
-    parent   text;
+    parent   text := nullif(current_setting(''txsvc.parent'', true), '''');
     trace    text;
     seq      bigint;
     message  text; -- the id with its tenant
@@ -1736,10 +1731,9 @@ BEGIN
     IF txsvc.is_plain_call(caller, shard_key, body, proxied, selector, binds) IS NOT TRUE THEN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
-        parent := nullif(current_setting(''txsvc.parent'', true), '''');
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
-            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, parent) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
 
@@ -2067,7 +2061,7 @@ REVOKE EXECUTE ON FUNCTION txsvc.grant_publish(name, text, text[]) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.grant_publish(name, text[]) FROM PUBLIC;
 
-REVOKE EXECUTE ON FUNCTION txsvc.has_plain_fields(text, text[], jsonb, jsonb) FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION txsvc.has_plain_fields(text, text[], jsonb, jsonb, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.is_own_message(name, text, text) FROM PUBLIC;
 
@@ -2076,8 +2070,6 @@ REVOKE EXECUTE ON FUNCTION txsvc.is_plain_call(name, text, bytea, boolean, text,
 REVOKE EXECUTE ON FUNCTION txsvc.is_taken_id(name, text, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.is_utf8() FROM PUBLIC;
-
-REVOKE EXECUTE ON FUNCTION txsvc.key_lock(bigint, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.may_publish(name) FROM PUBLIC;
 

@@ -87,9 +87,9 @@ func knownKeys(a *txn.Attempt) []txn.FurtherMessage {
 // serializable transactions, that read would make all publishers conflict.
 func (r *run) listsAfterCommit() bool { return r.publishing && r.level() == pgx.Serializable }
 
-// keyLocksOf returns the locks of all ordered keys for which the transaction takes
+// keyLocksOf returns all ordered keys for which the transaction takes
 // sequence numbers, sorted.
-func keyLocksOf(a *txn.Attempt, further []txn.FurtherMessage) []int64 {
+func keyLocksOf(a *txn.Attempt, further []txn.FurtherMessage) []rows.OrderedKey {
 	var keys []rows.OrderedKey
 	if a.Kind.Ordered {
 		keys = append(keys, rows.OrderedKey{Topic: a.Kind.Topic, ShardKey: a.Request.ShardKey})
@@ -101,7 +101,7 @@ func keyLocksOf(a *txn.Attempt, further []txn.FurtherMessage) []int64 {
 		}
 	}
 
-	return rows.SortedLocks(keys)
+	return rows.SortedKeys(keys)
 }
 
 // setContext returns setParentSQL with its arguments.

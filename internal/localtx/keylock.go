@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -29,7 +28,7 @@ import (
 // the end of this short transaction. txsvc.lock_key also waits for a
 // transaction that has so many keys that it holds this one without the lock.
 const lockKeysBefore = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = %d;
-	SELECT pg_advisory_lock(key), txsvc.lock_key(key) FROM unnest('{%s}'::bigint[]) AS key; COMMIT`
+	SELECT pg_advisory_lock(key), txsvc.lock_key(key) FROM unnest(ARRAY[%s]) AS key; COMMIT`
 
 // maxSessionLocks is the number of advisory locks that txsvc.lock_key allows a
 // transaction, too.
@@ -38,8 +37,8 @@ const maxSessionLocks = 64
 // queueLock adds the locks on the run's keys to a pipeline, if there are any.
 func (r *run) queueLock(queries *pgx.Batch) {
 	if len(r.keyLocks) > 0 {
-		sql, arg := rows.LockKeysStatement(r.keyLocks)
-		queries.Queue(sql, arg)
+		sql, args := rows.LockFirstKeys(r.keyLocks)
+		queries.Queue(sql, args...)
 	}
 }
 
@@ -51,7 +50,9 @@ func (r *run) lockKeys(ctx context.Context, tx pgx.Tx) error {
 	}
 
 	r.enter(phaseKeyLock)
-	_, err := tx.Exec(ctx, rows.LockKeys, r.keyLocks)
+	sql, args := rows.LockKeys(r.keyLocks)
+	_, err := tx.Exec(ctx, sql, args...)
+
 	return err
 }
 
@@ -75,7 +76,8 @@ func (r *run) lockLateKeys(ctx context.Context) error {
 	}
 
 	r.enter(phaseKeyLock)
-	_, err := r.conn.Exec(ctx, rows.LockKeys, keyLocks)
+	sql, args := rows.LockKeys(keyLocks)
+	_, err := r.conn.Exec(ctx, sql, args...)
 
 	return err
 }
@@ -98,8 +100,8 @@ func (r *run) lockSession(ctx context.Context) error {
 	}
 
 	var locks []string
-	for _, lock := range r.keyLocks[:min(len(r.keyLocks), maxSessionLocks)] {
-		locks = append(locks, strconv.FormatInt(lock, 10))
+	for _, key := range r.keyLocks[:min(len(r.keyLocks), maxSessionLocks)] {
+		locks = append(locks, fmt.Sprintf("txsvc.key_lock(%s, %s)", rows.Literal(key.Topic), rows.Literal(key.ShardKey)))
 	}
 
 	r.enter(phaseKeyLock)

@@ -13,7 +13,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
-	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
@@ -154,8 +153,7 @@ func TestKeyLocksAtTheDefaultIsolation(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer first.Rollback(context.WithoutCancel(t.Context())) //nolint:errcheck // it has ended, unless the test fails
-			if _, err := first.Exec(t.Context(), rows.LockKeys,
-				[]int64{rows.KeyLock(second.Kind.Topic, "k")}); err != nil {
+			if _, err := first.Exec(t.Context(), `SELECT txsvc.lock_key(txsvc.key_lock($1, 'k'))`, second.Kind.Topic); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := first.Exec(t.Context(), `INSERT INTO log VALUES ('k', 0)`); err != nil {

@@ -41,8 +41,8 @@ type run struct {
 	beginReplies int      // the number of replies to BEGIN and the settings
 
 	further    []txn.FurtherMessage
-	publishing bool    // the messages that it publishes name it as their parent
-	keyLocks   []int64 // the locks of its ordered keys, sorted
+	publishing bool              // the messages that it publishes name it as their parent
+	keyLocks   []rows.OrderedKey // the keys that it locks, sorted
 
 	cancel  context.CancelFunc // ends the context of a run in steps; nil for a pipeline
 	aborted bool               // its connection has a deadline in the past

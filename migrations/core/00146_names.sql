@@ -12,7 +12,8 @@ LOCK TABLE txsvc.topics, txsvc.published, txsvc.transactions, txsvc.held_lines, 
 SET LOCAL lock_timeout = '800ms';
 LOCK TABLE txsvc.transactions IN ACCESS EXCLUSIVE MODE;
 
--- Only readers can still hold the other tables, and one of them may wait at the gate.
+-- Only a session that reads the other tables without the views can still hold them, and
+-- it may wait at the gate.
 SET LOCAL lock_timeout = '20ms';
 
 ALTER SEQUENCE txsvc.line RENAME TO seq;
@@ -20,12 +21,14 @@ ALTER TABLE txsvc.transactions RENAME COLUMN line TO seq;
 ALTER TABLE txsvc.published RENAME COLUMN n TO seq;
 ALTER TABLE txsvc.senders RENAME COLUMN places TO seqs;
 ALTER TABLE txsvc.producers RENAME COLUMN settled_before TO ended_before;
-ALTER TABLE txsvc.topics RENAME COLUMN line_seed TO key_seed;
 ALTER TABLE txsvc.held_lines RENAME COLUMN line TO key;
 ALTER TABLE txsvc.held_lines RENAME TO held_keys;
 ALTER INDEX txsvc.held_lines_pkey RENAME TO held_keys_pkey;
 ALTER INDEX IF EXISTS txsvc.published_lines RENAME TO published_keys;
 ALTER INDEX IF EXISTS txsvc.transactions_lines RENAME TO transactions_keys;
+
+-- txsvc.key_lock needs no seed. No transaction holds a key while the gate is closed.
+ALTER TABLE txsvc.topics DROP COLUMN line_seed;
 
 -- A replica of an earlier release may still start by mistake, and some of its statements
 -- would work. From schema 116 on, it stays passive if this table has no primary key.
@@ -93,10 +96,9 @@ BEGIN
     END IF;
 
     INSERT INTO txsvc.senders (topic) VALUES (topic) ON CONFLICT DO NOTHING;
-    INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
+    INSERT INTO txsvc.topics (name, ordered, selector)
         VALUES (topic, ordered,
-            coalesce('{"type":"java_hash","key_type":"' || key_type || '"}', '{"type":"hash"}'),
-            txsvc.key_lock(-3750763034362895579, chr(length(topic)) || topic))
+            coalesce('{"type":"java_hash","key_type":"' || key_type || '"}', '{"type":"hash"}'))
         ON CONFLICT DO NOTHING;
 END $function$;
 -- +goose StatementEnd
@@ -341,24 +343,10 @@ END $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.key_lock(seed bigint, shard_key text)
- RETURNS bigint
- LANGUAGE plpgsql
- IMMUTABLE STRICT
-AS $function$
-DECLARE
-    bytes bytea := convert_to(shard_key, 'UTF8');
-    high  bigint := seed >> 40;
-    low   bigint := seed;
-BEGIN
-    FOR i IN 0 .. length(bytes) - 1 LOOP
-        low := ((low & 1099511627775) # get_byte(bytes, i)) * 435;
-        high := (high * 435 + low / 435 + (low >> 40)) & 16777215;
-    END LOOP;
-    RETURN (high << 40) | (low & 1099511627775);
-END $function$;
+CREATE OR REPLACE FUNCTION txsvc.key_lock(topic text, shard_key text) RETURNS bigint
+LANGUAGE sql IMMUTABLE
+RETURN hashtextextended(shard_key COLLATE "C", hashtextextended(topic COLLATE "C", 0));
 -- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.key_lock(bigint,text) FROM PUBLIC;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.may_publish(caller name)
@@ -438,25 +426,32 @@ END $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.lock_key(key bigint)
- RETURNS void
- LANGUAGE plpgsql
-AS $function$
+CREATE OR REPLACE FUNCTION txsvc.lock_further_key(key bigint) RETURNS boolean
+LANGUAGE plpgsql AS $$
 DECLARE
-    locked text := coalesce(pg_catalog.current_setting('txsvc.locked_keys', true), '');
+    locked text := pg_catalog.current_setting('txsvc.locked_keys');
     entry  text := pg_catalog.lpad(pg_catalog.to_hex(key), 17);
-    unused boolean; -- an assignment costs less than PERFORM
 BEGIN
     IF pg_catalog.strpos(locked, entry) = 0 THEN
-        IF pg_catalog.octet_length(locked) < 64 * 17 THEN
+        IF pg_catalog.octet_length(locked) < 63 * 17 THEN
             locked := pg_catalog.set_config('txsvc.locked_keys', locked || entry, true);
         ELSIF txsvc.hold_key_by_row(key) THEN
-            RETURN;
+            RETURN true;
         END IF;
     END IF;
 
-    unused := txsvc.await_key(key);
-END $function$;
+    RETURN txsvc.await_key(key);
+END $$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.lock_key(key bigint) RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT CASE
+        WHEN pg_catalog.current_setting('txsvc.locked_keys', true) <> '' THEN txsvc.lock_further_key(key)
+        WHEN pg_catalog.set_config('txsvc.locked_keys', 'first', true) IS NOT NULL THEN txsvc.await_key(key)
+    END
+$$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
@@ -490,10 +485,11 @@ END $function$;
 DROP FUNCTION IF EXISTS txsvc.reserve(text,text,text,text,text,text,text[],jsonb,bytea,timestamp with time zone);
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.admit(caller name, topic text, shard_key text, body bytea, tag text, keys text[], properties jsonb, selector_arg jsonb, id text, proxied boolean, selector text, binds boolean)
- RETURNS text
- LANGUAGE plpgsql
-AS $function$
+CREATE OR REPLACE FUNCTION txsvc.admit(
+    caller name, topic text, shard_key text, body bytea, tag text, keys text[],
+    properties jsonb, selector_arg jsonb, id text, proxied boolean, selector text, binds boolean
+) RETURNS text
+LANGUAGE plpgsql AS $$
 #variable_conflict use_variable
 DECLARE
     owner   text := nullif(current_setting('txsvc.tenant', true), '');
@@ -552,11 +548,10 @@ BEGIN
         END IF;
     END IF;
 
-    IF length(body) > 4000000 OR NOT txsvc.is_utf8()
-            OR octet_length(parent) > 319 OR parent LIKE ANY (E'{%\x01%,%\x02%}') THEN
+    IF length(body) > 4000000 OR NOT txsvc.is_utf8() THEN
         PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, parent) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent) THEN
             PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
@@ -578,9 +573,9 @@ BEGIN
     END IF;
 
     RETURN owner;
-END $function$;
+END $$;
 -- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.admit(name,text,text,bytea,text,text[],jsonb,jsonb,text,boolean,text,boolean) FROM PUBLIC;
+REVOKE ALL ON FUNCTION txsvc.admit FROM PUBLIC;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.check_id(id text)
@@ -736,21 +731,21 @@ END $function$;
 REVOKE ALL ON FUNCTION txsvc.claim_id(text,name,text,text) FROM PUBLIC;
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.has_plain_fields(tag text, keys text[], properties jsonb, selector_arg jsonb)
- RETURNS boolean
- LANGUAGE sql
- STABLE
-AS $function$
+CREATE OR REPLACE FUNCTION txsvc.has_plain_fields(
+    tag text, keys text[], properties jsonb, selector_arg jsonb, parent text
+) RETURNS boolean
+LANGUAGE sql STABLE AS $$
     SELECT (selector_arg IS NOT NULL
         OR octet_length(tag) > 127 OR octet_length(array_to_string(keys, '')) > 1000 OR '' = ANY (keys)
+        OR octet_length(parent) > 319 OR parent LIKE ANY (E'{%\x01%,%\x02%}')
         OR concat(tag, array_to_string(keys, '', ' ')) ~ '[^!-)+-{}~]' -- a null key becomes a space
         OR jsonb_typeof(properties) <> 'object' OR pg_column_size(properties #> '{}') > 10000
         OR properties @? E'strict $.keyvalue() ? (@.key == "traceparent" || @.value.type() != "string"
             || !(@.key like_regex "^[^_\x01\x02]*[a-z][^\x01\x02]*$" && @.value like_regex "^[^\x01\x02]+$"))'
     ) IS NOT TRUE
-$function$;
+$$;
 -- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.has_plain_fields(text,text[],jsonb,jsonb) FROM PUBLIC;
+REVOKE ALL ON FUNCTION txsvc.has_plain_fields FROM PUBLIC;
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.is_taken_id(caller name, topic text, id text)
@@ -807,44 +802,44 @@ $function$;
 REVOKE ALL ON FUNCTION txsvc.needs_claim(text) FROM PUBLIC;
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.publish_as(caller txsvc.caller, topic text, shard_key text, body bytea, tag text, keys text[], properties jsonb, selector_arg jsonb, id text)
- RETURNS text
- LANGUAGE plpgsql
- SECURITY DEFINER
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
+CREATE OR REPLACE FUNCTION txsvc.publish_as(
+    caller txsvc.caller, topic text, shard_key text, body bytea, tag text, keys text[],
+    properties jsonb, selector_arg jsonb, id text
+) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
 #variable_conflict use_variable
 DECLARE
     at       timestamptz := clock_timestamp();
     in_order boolean;
     notifies boolean;
-    seed     bigint;
     origin   bytea;
     proxied  boolean;
     selector text;
     binds    boolean;
     owner    text; -- the tenant
-    parent   text;
+    parent   text := nullif(current_setting('txsvc.parent', true), '');
     trace    text;
+    key      bigint;
     seq      bigint;
     made     text; -- the generated id
     message  text; -- the id with its tenant, if it differs from made
     content  bytea;
     reused   boolean;
-    unused   text; -- an assignment costs less than PERFORM
+    unused   boolean; -- an assignment costs less than PERFORM
 BEGIN
-    SELECT t.ordered, t.asleep, t.key_seed, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
-        INTO in_order, notifies, seed, origin, proxied, selector, binds
+    SELECT t.ordered, t.asleep, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
+        INTO in_order, notifies, origin, proxied, selector, binds
         FROM txsvc.topics t
         WHERE t.name = topic;
 
     IF txsvc.is_plain_call(caller, shard_key, body, proxied, selector, binds) IS NOT TRUE THEN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
-        parent := nullif(current_setting('txsvc.parent', true), '');
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
-            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, parent) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
 
@@ -861,7 +856,8 @@ BEGIN
 
     -- Lock the key first, so that its sequence numbers are in the order of the commits.
     IF in_order THEN
-        unused := txsvc.lock_key(txsvc.key_lock(seed, shard_key));
+        key := txsvc.key_lock(topic, shard_key);
+        unused := txsvc.lock_key(key);
     END IF;
     seq := nextval('txsvc.seq');
     made := txsvc.message_id(origin, seq, at AT TIME ZONE 'UTC');
@@ -908,7 +904,7 @@ BEGIN
     END IF;
 
     RETURN coalesce(id, made);
-END $function$;
+END $$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
@@ -949,14 +945,15 @@ END $function$;
 REVOKE ALL ON FUNCTION txsvc.reuse_id(text,text,text,text,text,text,text[],jsonb,bytea,timestamp with time zone) FROM PUBLIC;
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.schedule_as(caller txsvc.caller, topic text, shard_key text, body bytea, deliver_at timestamp with time zone, tag text, keys text[], properties jsonb, selector_arg jsonb, id text)
- RETURNS text
- LANGUAGE plpgsql
- SECURITY DEFINER
- SET search_path TO 'pg_catalog', 'pg_temp'
- SET enable_seqscan TO 'off'
- SET jit TO 'off'
-AS $function$
+CREATE OR REPLACE FUNCTION txsvc.schedule_as(
+    caller txsvc.caller, topic text, shard_key text, body bytea, deliver_at timestamptz,
+    tag text, keys text[], properties jsonb, selector_arg jsonb, id text
+) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
 #variable_conflict use_variable
 DECLARE
     at       timestamptz := clock_timestamp();
@@ -967,7 +964,7 @@ DECLARE
     selector text;
     binds    boolean;
     owner    text; -- the tenant
-    parent   text;
+    parent   text := nullif(current_setting('txsvc.parent', true), '');
     trace    text;
     seq      bigint;
     message  text; -- the id with its tenant
@@ -983,10 +980,9 @@ BEGIN
     IF txsvc.is_plain_call(caller, shard_key, body, proxied, selector, binds) IS NOT TRUE THEN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
-        parent := nullif(current_setting('txsvc.parent', true), '');
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
-            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, parent) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
 
@@ -1064,7 +1060,7 @@ BEGIN
     END IF;
 
     RETURN id;
-END $function$;
+END $$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
@@ -1090,22 +1086,20 @@ END $function$;
 REVOKE ALL ON FUNCTION txsvc.swap_cancel_marker(text,boolean) FROM PUBLIC;
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION txsvc.is_plain_call(caller name, shard_key text, body bytea, proxied boolean, selector text, binds boolean)
- RETURNS boolean
- LANGUAGE sql
- STABLE
-AS $function$
+CREATE OR REPLACE FUNCTION txsvc.is_plain_call(
+    caller name, shard_key text, body bytea, proxied boolean, selector text, binds boolean
+) RETURNS boolean
+LANGUAGE sql STABLE AS $$
     SELECT NOT (proxied OR binds) AND selector NOT LIKE '%"key_type"%'
         AND txsvc.may_publish(caller) AND caller = session_user AND NOT txsvc.was_bound(caller)
-        AND octet_length(shard_key) <= 255 AND shard_key NOT LIKE ALL (E'{"",%\x01%,%\x02%}')
+        AND shard_key NOT LIKE ALL (ARRAY['', E'%\x01%', E'%\x02%', repeat('_', 256) || '%'])
         AND body <> '' AND length(body) <= 4000000
-        AND ('' <> ANY (ARRAY[current_setting('txsvc.tenant', true), current_setting('txsvc.parent', true),
-            current_setting('txsvc.key_topics', true)])) IS NOT TRUE
-        AND current_setting('transaction_read_only') = 'off'
+        AND concat(current_setting('txsvc.tenant', true), current_setting('txsvc.key_topics', true), -- both empty
+            current_setting('transaction_read_only')) = 'off'
         AND txsvc.is_utf8()
-$function$;
+$$;
 -- +goose StatementEnd
-REVOKE ALL ON FUNCTION txsvc.is_plain_call(name,text,bytea,boolean,text,boolean) FROM PUBLIC;
+REVOKE ALL ON FUNCTION txsvc.is_plain_call FROM PUBLIC;
 
 -- Each role keeps its right on a renamed function, also without default privileges.
 -- +goose StatementBegin
@@ -1115,7 +1109,8 @@ DECLARE
     grantee   text;
 BEGIN
     FOR successor, grantee IN SELECT 'txsvc.' || renamed.new, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
-            FROM (VALUES ('take_line', 'lock_key'), ('try_lines', 'try_lock_keys'), ('line_lock', 'key_lock'),
+            FROM (VALUES ('take_line', 'lock_key'), ('take_line', 'lock_further_key'), ('take_line', 'await_key'),
+                    ('take_line', 'key_lock'), ('try_lines', 'try_lock_keys'),
                     ('hold_line_by_row', 'hold_key_by_row'), ('insert_held_line', 'insert_held_key'),
                     ('swap_cancel_note', 'swap_cancel_marker'), ('old_message_id', 'message_id'),
                     ('old_require_new_id', 'require_new_id')) AS renamed (old, new)

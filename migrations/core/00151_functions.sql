@@ -21,10 +21,9 @@ BEGIN
             USING ERRCODE = 'invalid_parameter_value';
     END IF;
 
-    INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
+    INSERT INTO txsvc.topics (name, ordered, selector)
         VALUES (topic, ordered,
-            coalesce('{"type":"java_hash","key_type":"' || key_type || '"}', '{"type":"hash"}'),
-            txsvc.key_lock(-3750763034362895579, chr(length(topic)) || topic))
+            coalesce('{"type":"java_hash","key_type":"' || key_type || '"}', '{"type":"hash"}'))
         ON CONFLICT DO NOTHING;
 
     -- The new row keeps other sessions from adding the batch lease, too. A retired

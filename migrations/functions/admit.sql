@@ -70,11 +70,10 @@ BEGIN
         END IF;
     END IF;
 
-    IF length(body) > 4000000 OR NOT txsvc.is_utf8()
-            OR octet_length(parent) > 319 OR parent LIKE ANY (E'{%\x01%,%\x02%}') THEN
+    IF length(body) > 4000000 OR NOT txsvc.is_utf8() THEN
         PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, parent) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent) THEN
             PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;

@@ -1,5 +1,5 @@
 -- Lets txsvc.publish accept a topic in a database that no service has seen, as in
--- a test. It leaves a known topic alone. The seed is that of rows.KeySeed.
+-- a test. It leaves a known topic alone.
 CREATE FUNCTION txsvc.declare_topic(
     topic text, ordered boolean DEFAULT false, key_type text DEFAULT NULL
 ) RETURNS void
@@ -15,10 +15,9 @@ BEGIN
             USING ERRCODE = 'invalid_parameter_value';
     END IF;
 
-    INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
+    INSERT INTO txsvc.topics (name, ordered, selector)
         VALUES (topic, ordered,
-            coalesce('{"type":"java_hash","key_type":"' || key_type || '"}', '{"type":"hash"}'),
-            txsvc.key_lock(-3750763034362895579, chr(length(topic)) || topic))
+            coalesce('{"type":"java_hash","key_type":"' || key_type || '"}', '{"type":"hash"}'))
         ON CONFLICT DO NOTHING;
 
     -- The new row keeps other sessions from adding the batch lease, too. A retired

@@ -1,5 +1,5 @@
 -- Is true only for a call in which txsvc.admit would find no mistake outside of the
--- optional fields, no tenant and no parent. Each other call goes to txsvc.admit,
+-- optional fields and the parent, and no tenant. Each other call goes to txsvc.admit,
 -- whose arguments these are. TestPlainCallsAreValid compares the two functions.
 --
 -- PostgreSQL inlines this function into its callers, which fix the search_path.
@@ -9,11 +9,10 @@ CREATE FUNCTION txsvc.is_plain_call(
 LANGUAGE sql STABLE AS $$
     SELECT NOT (proxied OR binds) AND selector NOT LIKE '%"key_type"%'
         AND txsvc.may_publish(caller) AND caller = session_user AND NOT txsvc.was_bound(caller)
-        AND octet_length(shard_key) <= 255 AND shard_key NOT LIKE ALL (E'{"",%\x01%,%\x02%}')
+        AND shard_key NOT LIKE ALL (ARRAY['', E'%\x01%', E'%\x02%', repeat('_', 256) || '%'])
         AND body <> '' AND length(body) <= 4000000
-        AND ('' <> ANY (ARRAY[current_setting('txsvc.tenant', true), current_setting('txsvc.parent', true),
-            current_setting('txsvc.key_topics', true)])) IS NOT TRUE
-        AND current_setting('transaction_read_only') = 'off'
+        AND concat(current_setting('txsvc.tenant', true), current_setting('txsvc.key_topics', true), -- both empty
+            current_setting('transaction_read_only')) = 'off'
         AND txsvc.is_utf8()
 $$;
 

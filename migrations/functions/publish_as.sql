@@ -19,33 +19,32 @@ DECLARE
     at       timestamptz := clock_timestamp();
     in_order boolean;
     notifies boolean;
-    seed     bigint;
     origin   bytea;
     proxied  boolean;
     selector text;
     binds    boolean;
     owner    text; -- the tenant
-    parent   text;
+    parent   text := nullif(current_setting('txsvc.parent', true), '');
     trace    text;
+    key      bigint;
     seq      bigint;
     made     text; -- the generated id
     message  text; -- the id with its tenant, if it differs from made
     content  bytea;
     reused   boolean;
-    unused   text; -- an assignment costs less than PERFORM
+    unused   boolean; -- an assignment costs less than PERFORM
 BEGIN
-    SELECT t.ordered, t.asleep, t.key_seed, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
-        INTO in_order, notifies, seed, origin, proxied, selector, binds
+    SELECT t.ordered, t.asleep, t.origin, t.proxied, t.selector, EXISTS (SELECT FROM txsvc.publishers)
+        INTO in_order, notifies, origin, proxied, selector, binds
         FROM txsvc.topics t
         WHERE t.name = topic;
 
     IF txsvc.is_plain_call(caller, shard_key, body, proxied, selector, binds) IS NOT TRUE THEN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
-        parent := nullif(current_setting('txsvc.parent', true), '');
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
-            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, parent) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
 
@@ -62,7 +61,8 @@ BEGIN
 
     -- Lock the key first, so that its sequence numbers are in the order of the commits.
     IF in_order THEN
-        unused := txsvc.lock_key(txsvc.key_lock(seed, shard_key));
+        key := txsvc.key_lock(topic, shard_key);
+        unused := txsvc.lock_key(key);
     END IF;
     seq := nextval('txsvc.seq');
     made := txsvc.message_id(origin, seq, at AT TIME ZONE 'UTC');

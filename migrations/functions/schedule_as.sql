@@ -23,7 +23,7 @@ DECLARE
     selector text;
     binds    boolean;
     owner    text; -- the tenant
-    parent   text;
+    parent   text := nullif(current_setting('txsvc.parent', true), '');
     trace    text;
     seq      bigint;
     message  text; -- the id with its tenant
@@ -39,10 +39,9 @@ BEGIN
     IF txsvc.is_plain_call(caller, shard_key, body, proxied, selector, binds) IS NOT TRUE THEN
         owner := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id,
             proxied, selector, binds);
-        parent := nullif(current_setting('txsvc.parent', true), '');
-    ELSIF num_nonnulls(tag, keys, properties, selector_arg) > 0 THEN
-        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg) THEN
-            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, NULL);
+    ELSIF num_nonnulls(tag, keys, properties, selector_arg, parent) > 0 THEN
+        IF NOT txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent) THEN
+            PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, selector_arg, id, parent);
         END IF;
     END IF;
 

@@ -49,18 +49,19 @@ func (s *Decisions) TakeDecisions(ctx context.Context, choices []txn.Choice) (de
 	}
 
 	batch := &pgx.Batch{}
-	locks := keyLocks(choices)
-	if len(locks) > 0 {
+	keys := orderedKeys(choices)
+	if len(keys) > 0 {
 		// Decide must see changes committed during the wait for the locks.
 		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
-		batch.Queue(rows.LockKeys, locks)
+		sql, args := rows.LockKeys(keys)
+		batch.Queue(sql, args...)
 	}
 	batch.Queue(postgres.FixedPlans)
 	batch.Queue(decide, s.decideArgs(choices)).Query(func(found pgx.Rows) (err error) {
 		decided, err = pgx.CollectRows(found, scanDecided)
 		return err
 	})
-	if len(locks) > 0 {
+	if len(keys) > 0 {
 		batch.Queue(`COMMIT`)
 	}
 
@@ -99,9 +100,9 @@ func (s *Decisions) decideArgs(choices []txn.Choice) stmt.Args {
 	}
 }
 
-// keyLocks returns the locks of the ordered keys that get new rows. They are sorted,
+// orderedKeys returns the ordered keys that get new rows. They are sorted,
 // so that concurrent calls lock in the same order.
-func keyLocks(choices []txn.Choice) []int64 {
+func orderedKeys(choices []txn.Choice) []rows.OrderedKey {
 	var all []rows.OrderedKey
 	for _, c := range choices {
 		if c.Prepared.Ordered && c.Decision == txn.DecisionCommit {
@@ -109,7 +110,7 @@ func keyLocks(choices []txn.Choice) []int64 {
 		}
 	}
 
-	return rows.SortedLocks(all)
+	return rows.SortedKeys(all)
 }
 
 func scanDecided(row pgx.CollectableRow) (d txn.Decided, err error) {

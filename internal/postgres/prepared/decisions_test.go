@@ -14,7 +14,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/invariants"
 	"github.com/txsvc/txsvc/test/harness/patient"
@@ -262,7 +261,7 @@ func TestSeqsFollowTheDecisions(t *testing.T) {
 	}
 
 	s.prepare("third", ordered)
-	open := s.Lock(rows.LockKeys, []int64{rows.KeyLock(s.Find("third").Topic, "key")})
+	open := s.Lock(`SELECT txsvc.lock_key(txsvc.key_lock($1, 'key'))`, s.Find("third").Topic)
 	done := make(chan error, 1)
 	go func() {
 		_, err := s.decide(txn.DecisionCommit, false, "third")
@@ -533,6 +532,9 @@ func TestHeldKey(t *testing.T) {
 		"holds the key until it is decided")
 	if n := s.Count(`txsvc.transactions WHERE id = 'second'`); n != 0 {
 		t.Errorf("got %d rows of a transaction that was refused", n)
+	}
+	if n := s.Count(`txsvc.prepared WHERE id = 'first' AND holds = 5146927982171581139`); n != 1 {
+		t.Error("the key does not have the number that releases have stored for it")
 	}
 
 	done := make(chan txn.Outcome, 1)

@@ -2,7 +2,9 @@ package prepared
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"hash/fnv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -34,7 +36,7 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 
 	var holds *int64
 	if external.HoldsKey {
-		holds = new(rows.KeyLock(a.Kind.Topic, a.Request.ShardKey))
+		holds = new(heldKey(a.Kind.Topic, a.Request.ShardKey))
 	}
 	args["holds"] = holds
 
@@ -77,6 +79,15 @@ func (s *Decisions) prepareBatch(a *txn.Attempt, args stmt.Args, expiresAt *pgty
 	batch.Queue(prepare, args).QueryRow(func(row pgx.Row) error { return row.Scan(expiresAt) })
 
 	return batch
+}
+
+// heldKey returns the number that stands for a shard key in the column holds. Stored
+// rows have this number, so it must not change.
+func heldKey(topic, shardKey string) int64 {
+	h := fnv.New64a()
+	_, _ = h.Write(append(binary.AppendUvarint(nil, uint64(len(topic))), topic+shardKey...)) // it never fails
+
+	return int64(h.Sum64())
 }
 
 // isKeyHeld reports whether another prepared transaction holds the shard key.

@@ -27,7 +27,9 @@ func TestPlainFieldsAreValid(t *testing.T) {
 	names, prefixes := txn.ReservedNames()
 	e.Exec(`INSERT INTO odd SELECT name || suffix FROM unnest($1::text[]) AS name, unnest('{"",x}'::text[]) AS suffix`,
 		slices.Concat(names, prefixes))
-	e.Exec(`CREATE TABLE fields (tag text, keys text[], properties jsonb, selector_arg jsonb);
+	e.Exec(`CREATE TABLE fields (tag text, keys text[], properties jsonb, selector_arg jsonb,
+			parent text DEFAULT repeat('p', 319));
+		INSERT INTO fields (parent) SELECT text FROM odd;
 		INSERT INTO fields (tag) SELECT text FROM odd;
 		INSERT INTO fields (keys) SELECT ARRAY[text] FROM odd UNION ALL SELECT ARRAY[['a', text], ['b', 'c']] FROM odd;
 		INSERT INTO fields (keys) SELECT array_fill('a'::text, ARRAY[n]) FROM unnest('{0,1000,16000}'::int[]) AS n;
@@ -40,10 +42,10 @@ func TestPlainFieldsAreValid(t *testing.T) {
 		INSERT INTO fields VALUES (repeat('a', 127), array_fill('a'::text, '{1000}'),
 			jsonb_build_object('name', repeat('a', 9950)), NULL)`)
 
-	// The shard key, the body, the id and the parent are the largest that the callers let pass.
+	// The shard key, the body and the id are the largest that the callers let pass.
 	e.Exec(`SELECT txsvc.check_message(repeat('🚚', 255), repeat('x', 4000000)::bytea,
-			tag, keys, properties, selector_arg, repeat('i', 255), repeat('p', 319))
-		FROM fields WHERE txsvc.has_plain_fields(tag, keys, properties, selector_arg)`)
+			tag, keys, properties, selector_arg, repeat('i', 255), parent)
+		FROM fields WHERE txsvc.has_plain_fields(tag, keys, properties, selector_arg, parent)`)
 
 	// txsvc.claim_id refuses invalid ids, those of a tenant, and generated ones.
 	declareTopics(e)
@@ -53,7 +55,7 @@ func TestPlainFieldsAreValid(t *testing.T) {
 		FROM odd WHERE text IS NOT NULL AND txsvc.needs_claim(text) IS NOT TRUE`)
 
 	if !pgtest.Value[bool](e, `SELECT txsvc.has_plain_fields('placed', ARRAY[gen_random_uuid()::text],
-		'{"contentType": "application/json", "X-City": "東京"}', NULL)
+		'{"contentType": "application/json", "X-City": "東京"}', NULL, 'acme/order-7')
 		AND txsvc.needs_claim('order:7.paid') IS NOT TRUE`) {
 		t.Error("usual fields are not plain")
 	}
@@ -76,12 +78,12 @@ func TestPlainCallsAreValid(t *testing.T) {
 	const plainCalls = `FROM calls WHERE txsvc.is_plain_call(current_user, shard_key, body, proxied, selector, binds)`
 	const admit = `txsvc.admit(current_user, 't', shard_key, body, NULL, NULL, NULL, NULL, NULL, proxied, selector, binds)`
 
-	// 253 characters pass in 5 forms, and so do 11 other shard keys and 2 bodies.
-	const usual = 253*5 + 11 + 2
+	// 253 characters pass in 5 forms, and so do 13 other shard keys and 2 bodies.
+	const usual = 253*5 + 13 + 2
 	for setting, want := range map[string]int{
 		`txsvc.tenant = ''`:          usual,
 		`txsvc.tenant = 'acme'`:      0,
-		`txsvc.parent = 'order-1'`:   0,
+		`txsvc.parent = 'order-1'`:   usual,
 		`txsvc.key_topics = ',a,b,'`: 0,
 		`transaction_read_only = on`: 0,
 	} {

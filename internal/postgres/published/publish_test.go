@@ -264,14 +264,8 @@ func TestKeyLock(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 
-	for _, key := range []string{"k", "customer-7", "Grüße 😀", strings.Repeat("long", 60)} {
-		got := pgtest.Value[int64](e, `SELECT txsvc.key_lock($1, $2)`, rows.KeySeed("lines"), key)
-		if want := rows.KeyLock("lines", key); got != want {
-			t.Errorf("%s: got %d, want %d", key, got, want)
-		}
-	}
-
-	release := e.Lock(`SELECT pg_advisory_xact_lock($1)`, rows.KeyLock("lines", "k"))
+	sql, args := rows.LockFirstKeys([]rows.OrderedKey{{Topic: "lines", ShardKey: "k"}})
+	release := e.Lock(sql, args...)
 	published := make(chan string)
 	go func() {
 		var id string

@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/postgres/stmt"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -40,7 +39,7 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 	for i, t := range topics {
 		names[i] = t.Name
 		batch.Queue(declare, stmt.Args{
-			"name": t.Name, "ordered": t.Ordered, "selector": t.Selector, "key_seed": rows.KeySeed(t.Name),
+			"name": t.Name, "ordered": t.Ordered, "selector": t.Selector,
 			"proxied": t.Proxied, "only_own_keys": t.OnlyOwnKeys, "no_rewind": t.NoRewind, "result_kinds": t.ResultKinds,
 		})
 	}
@@ -54,7 +53,7 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 // the topic was missing. A running service may rely on the stored settings.
 func (m *Messages) DeclareMissing(ctx context.Context, t txn.DeclaredTopic) (bool, error) {
 	n, err := m.db.Exec(ctx, declareMissing, stmt.Args{
-		"name": t.Name, "ordered": t.Ordered, "selector": t.Selector, "key_seed": rows.KeySeed(t.Name),
+		"name": t.Name, "ordered": t.Ordered, "selector": t.Selector,
 		"proxied": t.Proxied, "only_own_keys": t.OnlyOwnKeys,
 	})
 	return n > 0, postgres.Wrap(err, "declaring topic %s", t.Name)

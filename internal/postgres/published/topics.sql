@@ -26,8 +26,8 @@ ORDER BY name;
 -- Adds a topic, or updates its row if a setting differs. A NULL @no_rewind keeps
 -- the stored value. result_kinds only grows, because other services have their
 -- own kinds.
-INSERT INTO txsvc.topics AS t (name, ordered, selector, key_seed, proxied, no_rewind, result_kinds, only_own_keys)
-VALUES (@name, @ordered, @selector, @key_seed, @proxied, coalesce(@no_rewind, false), @result_kinds, @only_own_keys)
+INSERT INTO txsvc.topics AS t (name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys)
+VALUES (@name, @ordered, @selector, @proxied, coalesce(@no_rewind, false), @result_kinds, @only_own_keys)
 ON CONFLICT (name) DO UPDATE
 SET ordered = @ordered, selector = @selector, proxied = @proxied, only_own_keys = @only_own_keys,
     no_rewind = coalesce(@no_rewind, t.no_rewind),
@@ -50,8 +50,8 @@ WHERE (SELECT batch FROM {batch_lease_of(t.name)}) IS NULL;
 -- name: declareMissing
 -- Returns a row if the topic was missing. See addBatchLeases.
 WITH declared AS (
-    INSERT INTO txsvc.topics (name, ordered, selector, key_seed, proxied, only_own_keys)
-    VALUES (@name, @ordered, @selector, @key_seed, @proxied, @only_own_keys)
+    INSERT INTO txsvc.topics (name, ordered, selector, proxied, only_own_keys)
+    VALUES (@name, @ordered, @selector, @proxied, @only_own_keys)
     ON CONFLICT (name) DO NOTHING
     RETURNING name
 ),

@@ -1,10 +1,7 @@
 package rows
 
 import (
-	"cmp"
 	"context"
-	"encoding/binary"
-	"hash/fnv"
 	"slices"
 	"time"
 
@@ -15,59 +12,6 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
-
-// LockKeys is the first statement after BEGIN in a transaction that takes
-// sequence numbers of ordered keys. It locks these keys. Its argument comes from
-// SortedLocks.
-const LockKeys = `SELECT txsvc.lock_key(key) FROM unnest($1::bigint[]) AS key`
-
-// lockKey is LockKeys for the usual case of one key. It needs no array, and saves the
-// cost of counting this key among the transaction's advisory locks.
-const lockKey = `SELECT txsvc.await_key($1)`
-
-// LockKeysStatement returns the cheapest statement that takes the locks, and its
-// argument.
-func LockKeysStatement(locks []int64) (sql string, arg any) {
-	if len(locks) == 1 {
-		return lockKey, locks[0]
-	}
-
-	return LockKeys, locks
-}
-
-// OrderedKey names the ordered messages of one topic and shard key.
-type OrderedKey struct{ Topic, ShardKey string }
-
-// SortedLocks sorts the keys by the bytes of topic and shard key, and returns
-// their locks. Users' own SQL can take keys in the same order, and cannot
-// deadlock with the service then.
-func SortedLocks(keys []OrderedKey) []int64 {
-	slices.SortFunc(keys, func(a, b OrderedKey) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.ShardKey, b.ShardKey))
-	})
-
-	var locks []int64
-	for _, key := range slices.Compact(keys) {
-		locks = append(locks, KeyLock(key.Topic, key.ShardKey))
-	}
-
-	return locks
-}
-
-// KeyLock returns the advisory lock of an ordered key. Keys with the same hash share a
-// lock, so their transactions sometimes wait without need. The function
-// txsvc.key_lock computes the same key, starting from KeySeed.
-func KeyLock(topic, shardKey string) int64 { return keyHash(topic, shardKey) }
-
-// KeySeed is the hash of a topic alone, with which the hashes of all its keys
-// begin.
-func KeySeed(topic string) int64 { return keyHash(topic, "") }
-
-func keyHash(topic, shardKey string) int64 {
-	h := fnv.New64a()
-	_, _ = h.Write(append(binary.AppendUvarint(nil, uint64(len(topic))), topic+shardKey...)) // it never fails
-	return int64(h.Sum64())
-}
 
 // Before says whether earlier rows of the key are pending.
 type Before struct {

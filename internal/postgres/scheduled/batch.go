@@ -6,7 +6,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/postgres/stmt"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -21,11 +20,11 @@ const (
 type dueMessage struct {
 	Topic     string
 	ID        string
-	ShardKey  string
 	DeliverAt time.Time
 	Seq       int64
 	Size      int
 	Ordered   bool
+	KeyLock   int64
 }
 
 // dueBatch has the next due messages of a topic that fit into one transaction.
@@ -54,7 +53,7 @@ func newBatch(due []dueMessage, busyKeys map[int64]bool, sharers int) *dueBatch 
 	for _, m := range due {
 		var lock int64
 		if b.ordered {
-			lock = rows.KeyLock(b.topic, m.ShardKey)
+			lock = m.KeyLock
 		}
 
 		hasTooManyKeys := len(b.keys) == maxKeys/sharers && !b.keys[lock]

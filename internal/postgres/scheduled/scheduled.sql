@@ -26,8 +26,8 @@ FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name,
 SELECT t.name, due.*
 FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name, deliver_at, seq),
     LATERAL (
-        SELECT id, shard_key, deliver_at, seq, coalesce(octet_length(body), 0),
-            (SELECT ordered FROM txsvc.topics WHERE name = t.name) IS TRUE
+        SELECT id, deliver_at, seq, coalesce(octet_length(body), 0),
+            (SELECT ordered FROM txsvc.topics WHERE name = t.name) IS TRUE, txsvc.key_lock(topic, shard_key)
         FROM txsvc.transactions
         WHERE delivery = 'scheduled' AND topic = t.name
             AND (deliver_at, seq) > (t.deliver_at, t.seq)

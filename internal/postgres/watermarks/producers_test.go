@@ -43,7 +43,7 @@ func TestOwnHalf(t *testing.T) {
 	own(false, "tx-2", a.Half.UniqKey, "one that the row of another id names")
 	own(false, "tx-1", pgtest.SameRequest(a).Half.UniqKey, "one of an unknown process with an id that is known")
 
-	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, key_seed, origin) VALUES ('t', false, '', 0, '\x0123456789ab')`)
+	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, origin) VALUES ('t', false, '', '\x0123456789ab')`)
 	own(true, "tx-2", "0123456789AB00000000"+rest, "a published one, which has no row yet, or none any more")
 
 	fencedOne := pgtest.SameRequest(a)

@@ -86,8 +86,8 @@ func TestDoctor(t *testing.T) {
 func TestDoctorFindsUnsentMessages(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
-	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
-		VALUES ('old', false, 'hash', 0), ('new', false, 'hash', 0);
+	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector)
+		VALUES ('old', false, 'hash'), ('new', false, 'hash');
 		SELECT txsvc.publish(name, 'k', 'body') FROM txsvc.topics;
 		UPDATE txsvc.published SET created_at = now() - interval '1 hour' WHERE topic = 'old'`)
 

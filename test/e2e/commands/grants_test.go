@@ -60,7 +60,7 @@ func TestPublishersOfOneDatabase(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 
-	const topic = `insert into txsvc.topics (name, ordered, selector, key_seed) values ('t', false, 'hash', 0)`
+	const topic = `insert into txsvc.topics (name, ordered, selector) values ('t', false, 'hash')`
 	e2e.ExecIn(t, staging, topic)
 	live.Exec(topic)
 	publish := `set role ` + role + `; select txsvc.publish('t', 'k', 'x')`
@@ -123,7 +123,7 @@ func testGrants(t *testing.T, admin string) {
 		e2e.WantDenied(t, as(service), statement)
 	}
 
-	e2e.ExecIn(t, as(owner), `insert into txsvc.topics (name, ordered, selector, key_seed) values ('early', true, 'hash', 0)`)
+	e2e.ExecIn(t, as(owner), `insert into txsvc.topics (name, ordered, selector) values ('early', true, 'hash')`)
 	e2e.ExecIn(t, as(publisher), `begin; select txsvc.publish('early', 'k', 'x'); rollback`)
 
 	exec(`create table public.orders (id text primary key, n int)`)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/e2e"
@@ -117,8 +116,8 @@ func newPlannedEnv(t *testing.T, version string) *servicetest.Env {
 
 	e.Exec(`CREATE EXTENSION pg_stat_statements; UPDATE txsvc.retention SET next_at = now() + interval '30 minutes'`)
 	e.Exec(fmt.Sprintf(insertOutboxRows, e.Topic, "gone", "delivered", 2000))
-	e.Exec(fmt.Sprintf(`INSERT INTO txsvc.topics (name, ordered, selector, key_seed)
-		VALUES ('%s', true, 'hash', %d), ('other', true, 'hash', 0)`, e.Topic, rows.KeySeed(e.Topic)))
+	e.Exec(fmt.Sprintf(`INSERT INTO txsvc.topics (name, ordered, selector)
+		VALUES ('%s', true, 'hash'), ('other', true, 'hash')`, e.Topic))
 
 	return e
 }

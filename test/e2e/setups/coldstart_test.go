@@ -81,7 +81,7 @@ func TestStartWhileBrokerIsDown(t *testing.T) {
 func TestReasonOfRemovedTopic(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
-	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, key_seed) VALUES ('old', false, 'hash', 0);
+	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector) VALUES ('old', false, 'hash');
 		SELECT txsvc.publish('old', 'k', 'body', id => 'left')`)
 	s := e.Start().Ready()
 

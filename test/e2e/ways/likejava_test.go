@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/e2e"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
@@ -116,10 +115,6 @@ func TestFindByKey(t *testing.T) {
 	e.Exec(`SELECT txsvc.declare_topic('unserved');
 		SELECT txsvc.publish('unserved', 'k', 'x', id => id, ` + labels + `) FROM unnest('{NULL,chosen}'::text[]) AS id;
 		SELECT txsvc.publish('unserved', 'k', 'x'), txsvc.schedule('unserved', 'k', 'x', interval '1 day', ` + labels + `)`)
-
-	if got := e.Value(`SELECT key_seed FROM txsvc.topics WHERE name = 'unserved'`); int64(got) != rows.KeySeed("unserved") {
-		t.Errorf("got the seed %d, want that of the service", got)
-	}
 
 	tx := func(key string, args ...string) string {
 		t.Helper()

@@ -248,7 +248,7 @@ func TestStrandedTimerIsReported(t *testing.T) {
 	t.Parallel()
 	e := e2e.WithPublishing(servicetest.NewEnv(t), false)
 	s := e.Start().Ready()
-	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, key_seed) VALUES ('removed', false, 'hash', 1);
+	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector) VALUES ('removed', false, 'hash');
 		SELECT txsvc.schedule('removed', 'k', 'not JSON', interval '1 hour', id => 'stranded')`)
 
 	if a, err := s.Get("stranded"); err != nil || !strings.Contains(a.Raw, `"error":null`) {

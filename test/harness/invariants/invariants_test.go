@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { os.Exit(stacktest.With(m).Run()) }
 
 // wholeRows has a row in each state. The SQL functions write some of them.
 const wholeRows = `
-	INSERT INTO txsvc.topics (name, ordered, selector, key_seed) VALUES ('t', true, 'hash', 0);
+	INSERT INTO txsvc.topics (name, ordered, selector) VALUES ('t', true, 'hash');
 	SELECT txsvc.publish('t', 'k', 'x'), txsvc.publish('t', 'k', 'x', id => 'reservation'),
 		txsvc.schedule('t', 'k', 'x', interval '1 day', id => 'scheduled'),
 		txsvc.cancel(txsvc.schedule('t', 'k', 'x', interval '1 day', id => 'cancelled'));

@@ -133,34 +133,32 @@ SELECT;
 -- $1: name
 -- $2: ordered
 -- $3: selector
--- $4: key_seed
--- $5: proxied
--- $6: no_rewind
--- $7: result_kinds
--- $8: only_own_keys
+-- $4: proxied
+-- $5: no_rewind
+-- $6: result_kinds
+-- $7: only_own_keys
 PREPARE published_declare AS
-INSERT INTO txsvc.topics AS t (name, ordered, selector, key_seed, proxied, no_rewind, result_kinds, only_own_keys)
-VALUES ($1, $2, $3, $4, $5, coalesce($6, false), $7, $8)
+INSERT INTO txsvc.topics AS t (name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys)
+VALUES ($1, $2, $3, $4, coalesce($5, false), $6, $7)
 ON CONFLICT (name) DO UPDATE
-SET ordered = $2, selector = $3, proxied = $5, only_own_keys = $8,
-    no_rewind = coalesce($6, t.no_rewind),
-    result_kinds = (SELECT array_agg(DISTINCT kind) FROM unnest(t.result_kinds || $7) AS kind),
+SET ordered = $2, selector = $3, proxied = $4, only_own_keys = $7,
+    no_rewind = coalesce($5, t.no_rewind),
+    result_kinds = (SELECT array_agg(DISTINCT kind) FROM unnest(t.result_kinds || $6) AS kind),
     declared_at = excluded.declared_at
-WHERE (t.ordered, t.selector, t.proxied, t.only_own_keys) <> ($2, $3, $5, $8)
-    OR t.no_rewind <> coalesce($6, t.no_rewind)
-    OR NOT coalesce(t.result_kinds, '{}') @> $7;
+WHERE (t.ordered, t.selector, t.proxied, t.only_own_keys) <> ($2, $3, $4, $7)
+    OR t.no_rewind <> coalesce($5, t.no_rewind)
+    OR NOT coalesce(t.result_kinds, '{}') @> $6;
 
 
 -- $1: name
 -- $2: ordered
 -- $3: selector
--- $4: key_seed
--- $5: proxied
--- $6: only_own_keys
+-- $4: proxied
+-- $5: only_own_keys
 PREPARE published_declareMissing AS
 WITH declared AS (
-    INSERT INTO txsvc.topics (name, ordered, selector, key_seed, proxied, only_own_keys)
-    VALUES ($1, $2, $3, $4, $5, $6)
+    INSERT INTO txsvc.topics (name, ordered, selector, proxied, only_own_keys)
+    VALUES ($1, $2, $3, $4, $5)
     ON CONFLICT (name) DO NOTHING
     RETURNING name
 ),
