@@ -123,7 +123,8 @@ func (r *Rules) OrderedKeys(request *txn.Request) []txn.FurtherMessage {
 		}
 	}
 
-	return m.made
+	// Make refuses the invalid keys later, with their pointers.
+	return slices.DeleteFunc(m.made, func(f txn.FurtherMessage) bool { return len(txn.CheckShardKey(f.ShardKey)) > 0 })
 }
 
 // maker creates the messages for one request.

@@ -161,3 +161,23 @@ func TestParse(t *testing.T) {
 		}
 	}
 }
+
+// The keys are locked before Make has refused the request, so an invalid key must not
+// reach the database.
+func TestOrderedKeysAreValid(t *testing.T) {
+	t.Parallel()
+
+	rules, err := further.New([]txn.MessageRule{{Topic: "t", Each: "/payload", ShardKey: "/item", Body: "/result"}},
+		func(string) bool { return true })
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var got []string
+	for _, m := range rules.OrderedKeys(&txn.Request{Payload: json.RawMessage(`["a", "b\u0000", "", "c"]`)}) {
+		got = append(got, m.ShardKey)
+	}
+	if diff := cmp.Diff([]string{"a", "c"}, got); diff != "" {
+		t.Error(diff)
+	}
+}
