@@ -1246,7 +1246,7 @@ DECLARE
     entry  text := pg_catalog.lpad(pg_catalog.to_hex(key), 17);
 BEGIN
     IF pg_catalog.strpos(locked, entry) = 0 THEN
-        IF pg_catalog.octet_length(locked) < 63 * 17 THEN
+        IF pg_catalog.octet_length(locked) < 64 * 17 THEN
             locked := pg_catalog.set_config(''txsvc.locked_keys'', locked || entry, true);
         ELSIF txsvc.hold_key_by_row(key) THEN
             RETURN true;

@@ -30,8 +30,8 @@ import (
 const lockKeysBefore = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = %d;
 	SELECT pg_advisory_lock(key), txsvc.lock_key(key) FROM unnest(ARRAY[%s]) AS key; COMMIT`
 
-// maxSessionLocks is the number of advisory locks that txsvc.lock_key allows a
-// transaction, too.
+// maxSessionLocks keeps the server's lock table from filling, as
+// txsvc.lock_further_key does.
 const maxSessionLocks = 64
 
 // queueLock adds the locks on the run's keys to a pipeline, if there are any.
