@@ -69,14 +69,42 @@ func (c *canonical) fail() {
 	c.pos = len(c.src)
 }
 
+// appendValue is the only recursive method. With two, the compiler would move the
+// caller's buffer to the heap.
 func (c *canonical) appendValue(out []byte) []byte {
 	switch c.skipSpace() {
 	case '{':
-		return c.appendObject(out)
+		out = c.expect(out, '{')
+
+		members := make([]member, 0, 8)
+		for c.hasMember() {
+			m := member{start: len(out)}
+			out = c.appendString(out)
+			m.nameEnd = len(out)
+			out = c.appendValue(c.expect(out, ':'))
+			m.end = len(out)
+			members = append(members, m)
+			c.endMember()
+		}
+
+		if !c.invalid {
+			out = sortMembers(out, members)
+		}
+		return c.expect(out, '}')
+
 	case '[':
-		return c.appendArray(out)
+		out = c.expect(out, '[')
+		for c.skipSpace() != ']' && !c.invalid {
+			out = c.appendValue(out)
+			if c.skipSpace() != ']' {
+				out = c.expect(out, ',')
+			}
+		}
+		return c.expect(out, ']')
+
 	case '"':
 		return c.appendString(out)
+
 	default:
 		return c.appendLiteral(out)
 	}
@@ -93,47 +121,21 @@ func (c *canonical) expect(out []byte, b byte) []byte {
 	return append(out, b)
 }
 
-func (c *canonical) appendArray(out []byte) []byte {
-	out = c.expect(out, '[')
-	for c.skipSpace() != ']' && !c.invalid {
-		out = c.appendValue(out)
-		if c.skipSpace() != ']' {
-			out = c.expect(out, ',')
-		}
+// hasMember reports whether the name of an object's member comes next.
+func (c *canonical) hasMember() bool {
+	if next := c.skipSpace(); next != '"' && next != '}' {
+		c.fail()
 	}
-
-	return c.expect(out, ']')
+	return !c.invalid && c.skipSpace() == '"'
 }
 
-func (c *canonical) appendObject(out []byte) []byte {
-	out = c.expect(out, '{')
-
-	members := make([]member, 0, 8)
-	for c.skipSpace() != '}' && !c.invalid {
-		if c.skipSpace() != '"' {
-			c.fail()
-			break
-		}
-
-		m := member{start: len(out)}
-		out = c.appendString(out)
-		m.nameEnd = len(out)
-		out = c.expect(out, ':')
-		out = c.appendValue(out)
-		m.end = len(out)
-		members = append(members, m)
-
-		if c.skipSpace() == ',' {
-			c.pos++
-		} else if c.skipSpace() != '}' {
-			c.fail()
-		}
+// endMember skips the comma after a member, unless the object ends.
+func (c *canonical) endMember() {
+	if c.skipSpace() == ',' {
+		c.pos++
+	} else if c.skipSpace() != '}' {
+		c.fail()
 	}
-
-	if !c.invalid {
-		out = sortMembers(out, members)
-	}
-	return c.expect(out, '}')
 }
 
 // sortMembers sorts the members of the object at the end of out by their names.

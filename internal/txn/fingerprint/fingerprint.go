@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 	"strconv"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -56,10 +57,14 @@ func For(r *txn.Request, kind *txn.Kind, t *txn.Transaction) txn.Fingerprint {
 // roomForFields is the number of bytes that the other fields of most requests need.
 const roomForFields = 256
 
+// stackRoom is the size of the buffer in which a small request is hashed without an
+// allocation, in bytes.
+const stackRoom = 1024
+
 func hashWithTag(r *txn.Request, tag string) txn.Fingerprint {
 	defer quota.WaitToParse(r.Payload, r.SelectorArg, r.LocalArg).Free()
 
-	b := make([]byte, 0, len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+roomForFields)
+	b := slices.Grow(make([]byte, 0, stackRoom), len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+roomForFields)
 	b = appendFields(r, b, tag, txn.PresentJSON(r.SelectorArg), txn.PresentJSON(r.LocalArg))
 
 	value := sha256.Sum256(b)
