@@ -33,15 +33,16 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 	kind := known.kind
 
 	request := &submission{
-		Attempt:  txn.Attempt{Kind: kind, Request: r, Via: txn.ViaHalf},
-		original: r,
-		metrics:  known.metrics,
-		sizes:    known.sizes,
+		Attempt:       txn.Attempt{Kind: kind, Request: r, Via: txn.ViaHalf},
+		ownTag:        r.Tag,
+		ownProperties: r.Properties,
+		metrics:       known.metrics,
+		sizes:         known.sizes,
 	}
 	if err := complete(&request.Request, kind); err != nil {
 		return s.ReplayOr(ctx, r, err)
 	}
-	request.Fingerprint = fingerprint.Of(&request.original, kind) // without defaults, which change with the configuration
+	request.Fingerprint = fingerprint.Of(&r, kind) // without defaults, which change with the configuration
 	request.arrivedAt = time.Now()
 
 	pass, err := s.gate.Enter(ctx, known.gateClass)
@@ -113,7 +114,9 @@ func didAllStages(t *txn.Transaction) bool {
 // deadline of each stage. It makes at most one attempt.
 type submission struct {
 	txn.Attempt
-	original  txn.Request // as the client sent it, without defaults
+	ownTag        string            // see asSent
+	ownProperties map[string]string // see asSent
+
 	deadlines stageDeadlines
 	routing   lazyDeadline // the context of the stage route
 	// A half message was sent, or the local transaction began: a client that
@@ -131,6 +134,15 @@ type submission struct {
 
 	arrivedAt time.Time
 	unlockKey func() // releases the key lock; safe to repeat; nil without a lock
+}
+
+// asSent returns the request without what complete has added to its content. The
+// attempt changes the request, so only the attempt may call asSent while it runs.
+func (r *submission) asSent() txn.Request {
+	sent := r.Request
+	sent.Tag = r.ownTag
+	sent.Properties = r.ownProperties
+	return sent
 }
 
 // submitOnce works on one request per id at a time. Requests that arrive
@@ -153,7 +165,7 @@ func (s *Service) submitOnce(ctx context.Context, r *submission) (*txn.Transacti
 	for !leads {
 		t, err := s.follow(ctx, flight, r, deadline)
 		mustLead := errors.Is(err, errLeaderLeft) || errors.Is(err, errOtherConfiguration)
-		if !mustLead || time.Now().After(r.deadlines.replay) {
+		if !mustLead || time.Now().After(r.deadlines.replay()) {
 			return t, err
 		}
 		flight, leads = s.flights.join(r.Request.ID, &r.flight)
@@ -184,7 +196,7 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction,
 	// kind that does not hold its key takes the lock when it is decided.
 	if r.Kind.Ordered && (!r.Kind.IsExternal() || r.Kind.External.HoldsKey) {
 		key := orderedKey{r.Kind.Topic, r.Request.ShardKey}
-		if err := s.keyLocks.take(ctx, key, min(r.Kind.Timeout, time.Until(r.deadlines.keyLock)), r.pass); err != nil {
+		if err := s.keyLocks.take(ctx, key, min(r.Kind.Timeout, time.Until(r.deadlines.keyLock())), r.pass); err != nil {
 			return nil, err
 		}
 		r.unlockKey = sync.OnceFunc(func() { s.keyLocks.release(key) })
@@ -195,7 +207,7 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction,
 	start := time.Now()
 	a := &r.Attempt
 	a.CreatedAt = s.store.Begin()
-	a.RunBy = r.deadlines.run
+	a.RunBy = r.deadlines.run()
 
 	ran := false
 	defer func() {
@@ -279,7 +291,7 @@ func (s *Service) finish(
 		err = rejectionError(o.Transaction)
 	case txn.OutcomeTaken:
 		s.abort(ctx, r, a)
-		t, err = s.replay(ctx, r, o.Transaction, nil)
+		t, err = s.replay(ctx, r, r.asSent(), o.Transaction, nil)
 	case txn.OutcomeUnknown:
 		s.log.WarnContext(ctx, "the outcome of COMMIT is unknown; finding it out in the background",
 			"id", a.Request.ID, "kind", a.Kind.Name, "error", o.Err)

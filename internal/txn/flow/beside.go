@@ -25,16 +25,16 @@ func (s *Service) attemptBesideLookup(ctx context.Context, r *submission) (*txn.
 	}
 
 	attempt, check := &r.running, &r.running.check
-	check.done = make(chan struct{})
 	r.check = check
 	if r.Kind.Local == txn.LocalHandler {
 		s.startLookup(ctx, r)
 	}
 
+	sent := r.asSent()
 	s.startAttempt(ctx, r)
 	if s.awaitEither(ctx, r, attempt) {
 		r.unfinished = attempt.done
-		return s.replay(ctx, r, check.earlier, nil)
+		return s.replay(ctx, r, sent, check.earlier, nil)
 	}
 
 	clientLeft := ctx.Err() != nil && !r.sent.Load()
@@ -47,7 +47,7 @@ func (s *Service) attemptBesideLookup(ctx context.Context, r *submission) (*txn.
 	s.startLookup(ctx, r)
 	<-check.done
 	if check.earlier != nil || check.err != nil && check.rowTime.Load() == nil {
-		return s.replay(ctx, r, check.earlier, check.err)
+		return s.replay(ctx, r, sent, check.earlier, check.err)
 	}
 
 	return nil, attempt.err
@@ -157,17 +157,20 @@ type idCheck struct {
 	wroteRow      atomic.Bool               // it has committed
 
 	started atomic.Bool
-	done    chan struct{} // closed when the lookup has set the fields below
+	done    chan struct{} // nil until started; closed when the lookup has set the fields below
 	earlier *txn.Transaction
 	err     error
 }
 
-// startLookup looks the request's id up in the background, at most once.
+// startLookup looks the request's id up in the background, at most once. Only the
+// request's own goroutine calls it.
 func (s *Service) startLookup(ctx context.Context, r *submission) {
 	check := r.check
-	if check.started.Swap(true) {
+	if check.started.Load() {
 		return
 	}
+	check.done = make(chan struct{})
+	check.started.Store(true)
 
 	// The lookup may outlast the request. Cancelling it would cost a connection,
 	// and fail the requests that share its query.

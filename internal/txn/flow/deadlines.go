@@ -8,24 +8,25 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// stageDeadlines has the deadline of each stage of a request.
+// stageDeadlines has the deadline of each stage of a request. A stage has to end
+// early enough to leave the later stages their time.
 type stageDeadlines struct {
-	replay, keyLock, route, half time.Time
-	run                          time.Time // the local transaction runs again only if that run can end before this time
-	end                          time.Time
+	end    time.Time
+	stages *txn.Stages
 }
 
 // deadlinesFrom returns the deadlines of a request that starts now.
-func deadlinesFrom(b txn.Stages, start time.Time) stageDeadlines {
-	var deadlines stageDeadlines
-	deadlines.replay = start.Add(b.Replay)
-	deadlines.keyLock = deadlines.replay.Add(b.KeyLock)
-	deadlines.route = deadlines.keyLock.Add(b.Route)
-	deadlines.half = deadlines.route.Add(b.Half)
-	deadlines.run = deadlines.half.Add(b.Runs)
-	deadlines.end = deadlines.run.Add(b.Outcome + b.End)
-	return deadlines
+func deadlinesFrom(b *txn.Stages, start time.Time) stageDeadlines {
+	return stageDeadlines{end: start.Add(b.Total()), stages: b}
 }
+
+func (d stageDeadlines) replay() time.Time  { return d.keyLock().Add(-d.stages.KeyLock) }
+func (d stageDeadlines) keyLock() time.Time { return d.route().Add(-d.stages.Route) }
+func (d stageDeadlines) route() time.Time   { return d.half().Add(-d.stages.Half) }
+func (d stageDeadlines) half() time.Time    { return d.run().Add(-d.stages.Runs) }
+
+// run is the time before which a repeated run of the local transaction has to end.
+func (d stageDeadlines) run() time.Time { return d.end.Add(-d.stages.Outcome - d.stages.End) }
 
 // withTimeoutBefore returns a context that ends after the limit or at the deadline,
 // whichever comes first.

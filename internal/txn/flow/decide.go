@@ -39,7 +39,7 @@ func (s *Service) Decide(
 	}
 
 	ctx = context.WithoutCancel(ctx)
-	deadlines := deadlinesFrom(s.config.Timing.DecisionStages(), time.Now())
+	deadline := time.Now().Add(s.config.Timing.DecisionStages().Total())
 
 	firstIndex := make(map[string]int, len(requests)) // index in requests of the first decision about an id
 	ids := make([]string, 0, len(requests))
@@ -93,7 +93,7 @@ func (s *Service) Decide(
 	for _, d := range decided {
 		s.countDecision(d.Transaction, author.By)
 		g.Go(func() error {
-			s.deliverDecided(ctx, d, deadlines.end)
+			s.deliverDecided(ctx, d, deadline)
 			return nil
 		})
 		answers[firstIndex[d.Transaction.ID]].Transaction = d.Transaction
@@ -112,7 +112,7 @@ func (s *Service) Decide(
 	_ = g.Wait()
 
 	if wait {
-		s.awaitDelivered(ctx, answers, deadlines.end)
+		s.awaitDelivered(ctx, answers, deadline)
 	}
 	return answers
 }

@@ -130,7 +130,7 @@ func newRequest(kind, id string) txn.Request {
 	return txn.Request{Kind: kind, ID: id, ShardKey: "acme", Payload: json.RawMessage(`{"n":1}`)}
 }
 
-func (w *world) stages(kind string) txn.Stages { return w.service.kinds[kind].stages }
+func (w *world) stages(kind string) txn.Stages { return *w.service.kinds[kind].stages }
 
 // The methods below implement the dependencies of a Service.
 

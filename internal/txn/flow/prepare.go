@@ -37,7 +37,7 @@ func (s *Service) prepareMessage(ctx context.Context, r *submission, a *txn.Atte
 	}
 
 	endCall := s.watchCall(a, r.unlockKey)
-	err = s.storeHalf(ctx, a, r.deadlines.half)
+	err = s.storeHalf(ctx, a, r.deadlines.half())
 	endCall(err == nil)
 
 	switch {

@@ -28,7 +28,7 @@ func (s *Service) replayOrAttempt(ctx context.Context, r *submission) (*txn.Tran
 
 	earlier, err := s.findEarlier(ctx, r)
 	if earlier != nil || err != nil {
-		return s.replay(ctx, r, earlier, err)
+		return s.replay(ctx, r, r.asSent(), earlier, err)
 	}
 
 	return s.attempt(ctx, r)
@@ -40,16 +40,16 @@ func (s *Service) shouldLookUpFirst(r *submission) bool {
 	return txn.RunsUserCode(r.Kind.Selector) || isUndecided || s.kinds[r.Kind.Name].caution.take()
 }
 
-// replay turns the result of findEarlier into the request's answer.
+// replay turns the result of findEarlier into the request's answer. meant is the
+// result of asSent.
 func (s *Service) replay(
-	ctx context.Context, r *submission, earlier *txn.Transaction, err error,
+	ctx context.Context, r *submission, meant txn.Request, earlier *txn.Transaction, err error,
 ) (*txn.Transaction, error) {
 	if err != nil {
 		return nil, err
 	}
 
 	r.metOtherKind.Store(earlier.Kind != r.Kind.Name)
-	meant := r.original
 	meant.Kind, err = s.meantKind(ctx, &meant, earlier)
 	if err != nil {
 		return nil, err

@@ -46,6 +46,43 @@ func TestNewIDAddsNoRoundTrip(t *testing.T) {
 	}
 }
 
+// The kind's tag and the tracestate become a part of the message, but not of the
+// request's content, however the earlier request is found.
+func TestRepeatIsComparedAsSent(t *testing.T) {
+	for name, prepare := range map[string]func(w *world){
+		"by the store":       func(*world) {},
+		"beside the attempt": func(w *world) { w.beforeCheck = func() error { time.Sleep(time.Second); return nil } },
+		"before the attempt": func(w *world) { w.service.kinds["plain"].kind.Selector = userSelector{} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				defer w.service.Wait()
+
+				request := newRequest("plain", "tx-1")
+				request.Tag = "created"
+				if _, err := w.service.Submit(t.Context(), request); err != nil {
+					t.Fatal(err)
+				}
+				w.mustSubmit("plain", "tx-2")
+
+				w.service.kinds["plain"].kind.Tag = "created"
+				prepare(w)
+
+				request = newRequest("plain", "tx-2")
+				request.Tracestate = "shop=2"
+				if got, err := w.service.Submit(t.Context(), request); err != nil || !got.Replayed {
+					t.Errorf("with a tracestate: got %+v, %v, want the stored answer", got, err)
+				}
+
+				if _, err := w.submit("plain", "tx-1"); txn.CodeOf(err) != txn.CodeIdempotencyMismatch {
+					t.Errorf("without its tag: got %v, want a mismatch", err)
+				}
+			})
+		})
+	}
+}
+
 // userSelector stands for a selector that a user has written.
 type userSelector struct{ txn.Selector }
 

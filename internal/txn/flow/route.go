@@ -9,7 +9,7 @@ import (
 // route picks the queue. A request that can go on without a half message may
 // also get a queue that is not writable now, from the last known list.
 func (s *Service) route(ctx context.Context, r *submission) (route txn.Route, writable bool, err error) {
-	r.routing = lazyDeadline{parent: ctx, at: endBefore(s.config.Timing.ReplyTimeout, r.deadlines.route)}
+	r.routing = lazyDeadline{parent: ctx, at: endBefore(s.config.Timing.ReplyTimeout, r.deadlines.route())}
 	defer r.routing.cancel()
 
 	kind := r.Kind
@@ -24,7 +24,7 @@ func (s *Service) route(ctx context.Context, r *submission) (route txn.Route, wr
 		return route, false, txn.WithNote(err, nothingChanged)
 	}
 
-	knownCtx, cancelKnown := withTimeoutBefore(ctx, s.config.Timing.AcceptedQueryTimeout, r.deadlines.route)
+	knownCtx, cancelKnown := withTimeoutBefore(ctx, s.config.Timing.AcceptedQueryTimeout, r.deadlines.route())
 	defer cancelKnown()
 
 	if known, knownErr := s.routing.RouteKnown(knownCtx, kind.Destination, in); knownErr == nil {

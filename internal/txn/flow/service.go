@@ -58,7 +58,7 @@ type Service struct {
 // kindState is a kind with the times of its stages, and its metrics.
 type kindState struct {
 	kind      *txn.Kind
-	stages    txn.Stages
+	stages    *txn.Stages
 	metrics   *metrics.KindSeries
 	gateClass *gate.Class
 	sizes     *provenSize
@@ -99,7 +99,7 @@ func NewService(
 	for _, kind := range kinds {
 		s.kinds[kind.Name] = kindState{
 			kind:      kind,
-			stages:    config.Timing.Stages(kind),
+			stages:    new(config.Timing.Stages(kind)),
 			metrics:   metrics.ForKind(kind),
 			gateClass: s.gate.NewClass(),
 			sizes:     new(provenSize),
