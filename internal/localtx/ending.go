@@ -45,7 +45,7 @@ const (
 )
 
 // phase says how far a run has come.
-type phase int
+type phase uint8
 
 const (
 	phaseBegin   phase = iota // BEGIN, and its settings

@@ -15,7 +15,7 @@ import (
 // boundary is how a transaction in a pipeline begins or ends. Each statement costs
 // the service and PostgreSQL time, so BEGIN and COMMIT are left out where that
 // changes nothing.
-type boundary int
+type boundary uint8
 
 const (
 	explicit boundary = iota // BEGIN or COMMIT

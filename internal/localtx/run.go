@@ -29,30 +29,29 @@ type run struct {
 	conn    *pgxpool.Conn
 	session *sessions.Session
 	reset   residue.Reset
-	inSteps bool
-	apart   bool   // see task.Apart
 	slot    string // the holder of its slot
 	role    string // the role that the local transaction has taken; empty: none
 
-	opening  int  // see openingLength
-	replaces bool // the row replaces an abandoned one
+	further  []txn.FurtherMessage
+	keyLocks []rows.OrderedKey // the keys that it locks, sorted
 
-	begins, ends boundary // in a pipeline
+	opening      int      // see openingLength
 	beginReplies int      // the number of replies to BEGIN and the settings
+	begins, ends boundary // in a pipeline
+	inSteps      bool
+	apart        bool // see task.Apart
+	replaces     bool // the row replaces an abandoned one
+	publishing   bool // the messages that it publishes name it as their parent
 
-	further    []txn.FurtherMessage
-	publishing bool              // the messages that it publishes name it as their parent
-	keyLocks   []rows.OrderedKey // the keys that it locks, sorted
-
-	cancel  context.CancelFunc // ends the context of a run in steps; nil for a pipeline
 	aborted bool               // its connection has a deadline in the past
+	cancel  context.CancelFunc // ends the context of a run in steps; nil for a pipeline
 
 	ending    ending // set when the run has ended
-	at, sent  phase
-	committed bool  // COMMIT was answered
-	err       error // this run's own failure in a batch; nil: the batch's error applies, if there is one
+	err       error  // this run's own failure in a batch; nil: the batch's error applies, if there is one
 	row       *txn.Transaction
 	lease     txn.Lease
+	at, sent  phase
+	committed bool // COMMIT was answered
 	tracked   bool // the process tracks its message
 	head      bool // no earlier row of its key was pending
 }

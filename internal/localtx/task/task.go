@@ -12,7 +12,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"
-	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -186,7 +185,7 @@ func (p SQL) bind(in Input) []Statement {
 }
 
 func (t Template) bind(in Input) Statement {
-	s := Statement{SQL: t.Text, CheckQuery: t.CheckQuery, Args: make([]any, len(t.Args), len(t.Args)+rows.UsualArgs)}
+	s := Statement{SQL: t.Text, CheckQuery: t.CheckQuery, Args: make([]any, len(t.Args))}
 	for i, name := range t.Args {
 		switch name {
 		case "id":

@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,6 +25,7 @@ type Insert struct {
 type Text struct {
 	columns, values           string // without the result
 	withoutResult, withResult string // the statements of Insert.Statement
+	params                    int    // the number of parameters, with the kind's own and without the result
 }
 
 // WithResult returns the INSERT, without RETURNING, whose result is an SQL expression.
@@ -54,10 +54,7 @@ func (s shape) hasTagParameter() bool { return s.standsAlone() || s.extras }
 
 var textsByShape sync.Map // caches the *Text of each shape
 
-// UsualArgs is room for the arguments of most Inserts.
-const UsualArgs = 17
-
-// InsertOf returns the Insert of an attempt. Its arguments are appended to own, the
+// InsertOf returns the Insert of an attempt. Its arguments follow own, the
 // arguments of the kind's statement that it becomes a part of. A row that is not
 // tracked gets the lease. Each parameter slows every transaction down, so the Insert
 // leaves out unused columns.
@@ -76,25 +73,30 @@ func InsertOf(a *txn.Attempt, own []any, tracked bool, lease time.Duration) (Ins
 	r := &a.Request
 	s.extras = len(r.Keys) > 0 || len(r.Properties) > 0 || r.Traceparent != "" || r.Tag != a.Kind.Tag
 
+	if !s.standsAlone() {
+		s.kind = a.Kind.Name
+		s.path = a.Kind.Path
+		s.topic = a.Kind.Topic
+	}
+	if !s.hasTagParameter() {
+		s.tag = r.Tag
+	}
+	text := textOf(s)
+
 	// pgx converts the types int and time.Time first, which costs an allocation.
 	queue := a.Route.Queue
 	createdAt := pgtype.Timestamptz{Time: Stamp(a.CreatedAt), Valid: true}
-	args := append(slices.Grow(own, UsualArgs), r.ID, r.ShardKey, queue.Broker, int64(queue.ID),
+	args := append(make([]any, 0, text.params+1), own...) // see Statement for the last one
+	args = append(args, r.ID, r.ShardKey, queue.Broker, int64(queue.ID),
 		SelectorText(a.Route), a.Route.Reason, a.Half.UniqKey, bodyOf(a), createdAt, []byte(a.Fingerprint))
 	if !s.outbox {
 		args = append(args, a.Half.CommitLogOffset, a.Half.QueueOffset)
 	}
 	if s.standsAlone() {
 		args = append(args, a.Kind.Name, a.Kind.Path, a.Kind.Topic)
-	} else {
-		s.kind = a.Kind.Name
-		s.path = a.Kind.Path
-		s.topic = a.Kind.Topic
 	}
 	if s.hasTagParameter() {
 		args = append(args, r.Tag)
-	} else {
-		s.tag = r.Tag
 	}
 
 	if !tracked {
@@ -111,12 +113,15 @@ func InsertOf(a *txn.Attempt, own []any, tracked bool, lease time.Duration) (Ins
 		args = append(args, r.Tenant)
 	}
 
+	return Insert{Text: text, Args: args}, nil
+}
+
+func textOf(s shape) *Text {
 	text, ok := textsByShape.Load(s)
 	if !ok {
 		text, _ = textsByShape.LoadOrStore(s, s.text())
 	}
-
-	return Insert{Text: text.(*Text), Args: args}, nil //nolint:forcetypeassert // the map holds nothing else
+	return text.(*Text) //nolint:forcetypeassert // the map holds nothing else
 }
 
 // text lists columns and values in the order of InsertOf's arguments.
@@ -199,7 +204,7 @@ func (s shape) text() *Text {
 		add("seq", "nextval('txsvc.seq')") // its sequence number
 	}
 
-	t := &Text{columns: strings.Join(columns, ", "), values: strings.Join(values, ", ")}
+	t := &Text{columns: strings.Join(columns, ", "), values: strings.Join(values, ", "), params: n - 1}
 	t.withoutResult = `INSERT INTO txsvc.transactions (` + t.columns + `) VALUES (` + t.values + `) RETURNING decided_at`
 	t.withResult = t.WithResult(next("json")) + ` RETURNING decided_at`
 
