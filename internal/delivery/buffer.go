@@ -67,20 +67,25 @@ func (b *buffer) add(name txn.Group, c txn.Claim) bool {
 	return true
 }
 
-// take removes and returns up to limit rows of a group. The ones whose leases
-// began first come first.
-func (b *buffer) take(name txn.Group, limit int) []txn.Claim {
+// take removes up to limit rows of a group, and appends them to taken. The ones
+// whose leases began first come first.
+func (b *buffer) take(taken []txn.Claim, name txn.Group, limit int) []txn.Claim {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	return b.removeFirst(name, limit)
+	return b.removeFirst(taken, name, limit)
 }
 
-func (b *buffer) removeFirst(name txn.Group, n int) []txn.Claim {
+func (b *buffer) removeFirst(taken []txn.Claim, name txn.Group, n int) []txn.Claim {
 	all := b.groups[name]
 	n = min(n, len(all))
 
-	taken := slices.Clone(all[:n])
+	b.count -= n
+	for i := range n {
+		b.bytes -= len(all[i].Message.Body)
+	}
+
+	taken = append(taken, all[:n]...)
 	clear(all[:n])
 
 	switch {
@@ -90,11 +95,6 @@ func (b *buffer) removeFirst(name txn.Group, n int) []txn.Claim {
 		b.groups[name] = all[:0]
 	default:
 		b.groups[name] = all[n:]
-	}
-
-	for _, c := range taken {
-		b.count--
-		b.bytes -= len(c.Message.Body)
 	}
 
 	return taken
@@ -116,7 +116,7 @@ func (b *buffer) sweep(isOpen func(txn.Group) bool) (swept []txn.Claim, left []t
 			}
 		}
 
-		swept = append(swept, b.removeFirst(name, n)...)
+		swept = b.removeFirst(swept, name, n)
 		if n < len(all) {
 			left = append(left, name)
 		}
@@ -132,7 +132,7 @@ func (b *buffer) close() (all []txn.Claim) {
 
 	b.closed = true
 	for name := range b.groups {
-		all = append(all, b.removeFirst(name, len(b.groups[name]))...)
+		all = b.removeFirst(all, name, len(b.groups[name]))
 	}
 
 	return all

@@ -62,6 +62,32 @@ func TestBuffer(t *testing.T) {
 	}
 }
 
+// TestSentRowsAreForgotten: a step sends only its own rows, and keeps no body
+// in memory afterwards.
+func TestSentRowsAreForgotten(t *testing.T) {
+	w := &world{}
+	s := setup(w)
+	g := s.dispatcher.group(onA)
+
+	for _, ids := range [][]string{{"1", "2"}, {"3"}} {
+		for _, c := range deliverytest.Claims(ids...) {
+			c.Message.Body = []byte("{}")
+			s.Buffer(c)
+		}
+
+		if got := s.dispatcher.sendBuffered(t.Context(), g); got != len(ids) {
+			t.Errorf("got %d rows, want %d", got, len(ids))
+		}
+		for _, c := range g.sending[:cap(g.sending)] {
+			if c.Message.Body != nil {
+				t.Errorf("the body of message %s is still in memory", c.Message.TxID)
+			}
+		}
+	}
+
+	deliverytest.WantCalls(t, w.Calls("event", "mark", "attempt"), "send 1 2", "send 3")
+}
+
 // TestOutboxGathers: after several messages the outbox pauses, so that the next
 // ones share a request. It does not pause after a single message, or while rows
 // wait in the database.

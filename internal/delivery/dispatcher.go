@@ -55,6 +55,7 @@ type groupWork struct {
 	size     stepsize.Size // of the next claim
 	wasEmpty bool          // the last claim has found no row
 	wasFull  bool          // the last step has left rows behind, so the group has a backlog
+	sending  []txn.Claim   // the buffered rows that are being sent; nil while the group is idle
 }
 
 // limit returns the number of rows in the next claim.
@@ -182,7 +183,7 @@ func (d *dispatcher) Step(ctx context.Context, name txn.Group) (more bool) {
 
 	// Each step serves both the database and the buffer, so neither starves.
 	claimed := g.mayHaveRows.Swap(false) && d.sendUnordered(ctx, g, brokers)
-	buffered := d.sendBuffered(ctx, name)
+	buffered := d.sendBuffered(ctx, g)
 	if claimed {
 		g.mayHaveRows.Store(true)
 		return true
@@ -219,26 +220,31 @@ func gather(ctx context.Context, sent int) {
 }
 
 // sendBuffered sends rows from memory, and returns their number.
-func (d *dispatcher) sendBuffered(ctx context.Context, name txn.Group) int {
-	claims := d.buffer.take(name, worker.ClaimLimit)
-	d.courier.SendRows(context.WithoutCancel(ctx), claims)
+func (d *dispatcher) sendBuffered(ctx context.Context, g *groupWork) int {
+	g.sending = d.buffer.take(g.sending[:0], g.Group, worker.ClaimLimit)
+	if len(g.sending) == 0 {
+		g.sending = nil
+		return 0
+	}
+	defer clear(g.sending) // the bodies no longer count towards the buffer's limit
 
-	for i := range claims {
-		d.store.EndAttempt(claims[i].CreatedAt, true)
+	d.courier.SendRows(context.WithoutCancel(ctx), g.sending)
+	for i := range g.sending {
+		d.store.EndAttempt(g.sending[i].CreatedAt, true)
 	}
 
-	return len(claims)
+	return len(g.sending)
 }
 
 // sendBufferedMeanwhile keeps sending rows from memory during a step of a backlog,
 // until stop is called. That step can wait so long that they would join the backlog.
-func (d *dispatcher) sendBufferedMeanwhile(ctx context.Context, name txn.Group) (stop func()) {
+func (d *dispatcher) sendBufferedMeanwhile(ctx context.Context, g *groupWork) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 
 	var sending sync.WaitGroup
 	sending.Go(func() {
-		for pause.For(ctx, worker.GatherPause(worker.ClaimLimit)) && d.availability.IsOpen(name) {
-			d.sendBuffered(ctx, name)
+		for pause.For(ctx, worker.GatherPause(worker.ClaimLimit)) && d.availability.IsOpen(g.Group) {
+			d.sendBuffered(ctx, g)
 		}
 	})
 
@@ -252,7 +258,7 @@ func (d *dispatcher) sendBufferedMeanwhile(ctx context.Context, name txn.Group) 
 // there may be more.
 func (d *dispatcher) sendUnordered(ctx context.Context, g *groupWork, brokers []string) (more bool) {
 	if g.wasFull && g.Topic != "" {
-		defer d.sendBufferedMeanwhile(ctx, g.Group)()
+		defer d.sendBufferedMeanwhile(ctx, g)()
 	}
 
 	limit := g.limit()

@@ -76,7 +76,7 @@ func TestMissingTopicStaysMissing(t *testing.T) {
 				},
 				"outbox": func(m txn.Message) error { return f.client.Send(t.Context(), m, time.Time{}) },
 				"batch": func(m txn.Message) error {
-					return f.client.SendBatch(t.Context(), []txn.Message{m, m}, time.Time{})
+					return f.client.SendBatch(t.Context(), []*txn.Message{&m, &m}, time.Time{})
 				},
 				"one-way": func(m txn.Message) error {
 					if err := f.client.PublishOneWay([]txn.Message{m}); err != nil {

@@ -10,14 +10,10 @@ import (
 )
 
 // SendBatch sends several messages to one queue; see delivery.Broker.
-func (s *Sender) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
-	first := &messages[0]
-	request := s.batchRequest(messages)
+func (s *Sender) SendBatch(ctx context.Context, messages []*txn.Message, writeBefore time.Time) error {
+	first := messages[0]
+	request := s.batchRequest(messages, true)
 	request.WriteBefore = writeBefore
-	for i := range messages {
-		m := &request.Messages[i]
-		m.Properties = append(m.Properties, commitProperties(s.remote.Group(), &messages[i])...)
-	}
 
 	return s.sendOnce(first, func() (remoting.SendResult, error) {
 		return s.remote.Sender().SendBatch(ctx, first.Queue.Broker, request)

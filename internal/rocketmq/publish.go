@@ -27,7 +27,7 @@ func (s *Sender) publish(ctx context.Context, list []txn.Message) (remoting.Send
 	if len(list) == 1 {
 		return s.remote.Sender().Send(ctx, broker, publishRequest(&list[0]))
 	}
-	return s.remote.Sender().SendBatch(ctx, broker, s.batchRequest(list))
+	return s.remote.Sender().SendBatch(ctx, broker, s.batchRequest(Pointers(list), false))
 }
 
 // PublishOneWay hands the messages to the connection. It does not learn whether
@@ -37,7 +37,7 @@ func (s *Sender) PublishOneWay(list []txn.Message) error {
 	if len(list) == 1 {
 		return oneWayError(&list[0], s.remote.Sender().SendOneWay(broker, publishRequest(&list[0])))
 	}
-	return oneWayError(&list[0], s.remote.Sender().SendBatchOneWay(broker, s.batchRequest(list)))
+	return oneWayError(&list[0], s.remote.Sender().SendBatchOneWay(broker, s.batchRequest(Pointers(list), false)))
 }
 
 // Size returns how much of the broker's size limit a message uses, in bytes;
@@ -95,28 +95,49 @@ func PlainSize(m *txn.Message) int {
 	return b.Size()
 }
 
-func (s *Sender) batchRequest(list []txn.Message) *remoting.BatchRequest {
-	b := &remoting.BatchRequest{
-		Topic:    list[0].Topic,
-		QueueID:  list[0].Queue.ID,
-		Messages: make([]remoting.BatchMessage, len(list)),
-	}
-
-	stamp := s.stampProperties(list[0].Queue.Broker)
-	room := make([][usualPropertyCount]remoting.Property, len(list))
+// Pointers returns a pointer to each message of the list.
+func Pointers(list []txn.Message) []*txn.Message {
+	pointers := make([]*txn.Message, len(list))
 	for i := range list {
-		properties := append(appendProperties(room[i][:0], &list[i]), stamp...)
-		b.Messages[i] = remoting.BatchMessage{UniqKey: list[i].UniqKey, Properties: properties, Body: list[i].Body}
+		pointers[i] = &list[i]
+	}
+	return pointers
+}
+
+// batchRequest returns a batch of the messages. If they are committed, they get
+// the properties of commitProperties.
+func (s *Sender) batchRequest(list []*txn.Message, committed bool) *remoting.BatchRequest {
+	b := s.encodeBatch(list, committed, s.stampProperties(list[0].Queue.Broker))
+	if b.Size() > txn.MaxMessageSize { // the batch may fit without stamps and message groups
+		return s.encodeBatch(list, committed, nil)
+	}
+	return b
+}
+
+// usualOverhead is the number of bytes that most messages need in a batch besides their bodies.
+const usualOverhead = 384
+
+// encodeBatch is batchRequest with a given stamp. Without one, the messages get no
+// message groups either.
+func (s *Sender) encodeBatch(list []*txn.Message, committed bool, stamp remoting.Properties) *remoting.BatchRequest {
+	size := 0
+	for _, m := range list {
+		size += len(m.Body) + usualOverhead
 	}
 
-	size := 0
-	for i := range b.Messages {
-		size += b.Messages[i].Size()
-	}
-	if size > txn.MaxMessageSize { // the batch may fit without stamps and message groups
-		for i := range b.Messages {
-			b.Messages[i].Properties = withoutGroup(Properties(&list[i]))
+	b := &remoting.BatchRequest{Topic: list[0].Topic, QueueID: list[0].Queue.ID}
+	b.Grow(size)
+
+	p := make(remoting.Properties, 0, usualPropertyCount)
+	for _, m := range list {
+		p = append(appendProperties(p[:0], m), stamp...)
+		if stamp == nil {
+			p = withoutGroup(p)
 		}
+		if committed {
+			p = append(p, commitProperties(s.remote.Group(), m)...)
+		}
+		b.Add(remoting.BatchMessage{UniqKey: m.UniqKey, Properties: p, Body: m.Body})
 	}
 
 	return b

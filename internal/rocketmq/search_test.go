@@ -45,14 +45,13 @@ func (f *fixture) fill(count int) (ids []string) {
 	for len(ids) < count {
 		b := &remoting.BatchRequest{Topic: f.topic}
 		for range min(count-len(ids), 10_000) {
-			b.Messages = append(b.Messages, remoting.BatchMessage{UniqKey: remoting.UniqKey(), Body: []byte("{}")})
+			id := remoting.UniqKey()
+			ids = append(ids, id)
+			b.Add(remoting.BatchMessage{UniqKey: id, Body: []byte("{}")})
 		}
 
 		if _, err := f.reader.Sender().SendBatch(f.t.Context(), f.message(0).Queue.Broker, b); err != nil {
 			f.t.Fatal(err)
-		}
-		for i := range b.Messages {
-			ids = append(ids, b.Messages[i].UniqKey)
 		}
 	}
 

@@ -55,7 +55,7 @@ func (w *world) crowd(ctx context.Context, messages, rows int) error {
 	for sent := 0; sent < messages; sent += messageBatchSize {
 		b := &remoting.BatchRequest{Topic: crowdedTopic}
 		for range min(messages-sent, messageBatchSize) {
-			b.Messages = append(b.Messages, remoting.BatchMessage{UniqKey: remoting.UniqKey(), Body: []byte(crowdBody)})
+			b.Add(remoting.BatchMessage{UniqKey: remoting.UniqKey(), Body: []byte(crowdBody)})
 		}
 		err := retry(ctx, time.Minute, func() error {
 			_, err := w.mq.Sender().SendBatch(ctx, devstack.BrokerName(0), b)

@@ -300,7 +300,7 @@ func (b late) Send(ctx context.Context, m txn.Message, _ time.Time) error {
 	return b.brokers.Send(context.WithoutCancel(ctx), m, time.Time{})
 }
 
-func (b late) SendBatch(ctx context.Context, messages []txn.Message, _ time.Time) error {
+func (b late) SendBatch(ctx context.Context, messages []*txn.Message, _ time.Time) error {
 	return b.brokers.SendBatch(context.WithoutCancel(ctx), messages, time.Time{})
 }
 

@@ -62,8 +62,8 @@ type Broker interface {
 	// It does not write the request to the connection after writeBefore.
 	Send(ctx context.Context, m txn.Message, writeBefore time.Time) error
 	// SendBatch sends several messages of one topic and queue. They become
-	// visible in their order, all or none.
-	SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error
+	// visible in their order, all or none. It neither changes nor keeps them.
+	SendBatch(ctx context.Context, messages []*txn.Message, writeBefore time.Time) error
 	// Size returns how many bytes a message takes in a batch.
 	Size(m *txn.Message) int
 }

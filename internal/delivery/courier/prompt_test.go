@@ -19,7 +19,7 @@ type distances struct {
 	of map[string]time.Duration
 }
 
-func (d distances) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
+func (d distances) SendBatch(ctx context.Context, messages []*txn.Message, writeBefore time.Time) error {
 	time.Sleep(d.of[messages[0].Queue.Broker])
 	return d.world.SendBatch(ctx, messages, writeBefore)
 }

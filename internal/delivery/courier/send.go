@@ -313,9 +313,9 @@ func (s *stream) transmit(ctx context.Context, batch []*Outcome) (err error) {
 	if len(batch) == 1 {
 		err = s.courier.broker.Send(ctx, batch[0].Message, writeBefore(batch))
 	} else {
-		messages := make([]txn.Message, len(batch))
+		messages := make([]*txn.Message, len(batch))
 		for i, o := range batch {
-			messages[i] = o.Message
+			messages[i] = &o.Message
 		}
 		err = s.courier.broker.SendBatch(ctx, messages, writeBefore(batch))
 	}

@@ -116,7 +116,7 @@ type slowTopic struct {
 	distance time.Duration
 }
 
-func (b slowTopic) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
+func (b slowTopic) SendBatch(ctx context.Context, messages []*txn.Message, writeBefore time.Time) error {
 	if messages[0].Topic != "t0" {
 		time.Sleep(b.distance)
 	}

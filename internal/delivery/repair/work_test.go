@@ -43,7 +43,7 @@ type sender struct {
 	batches *int
 }
 
-func (s sender) SendBatch(context.Context, []txn.Message, time.Time) error {
+func (s sender) SendBatch(context.Context, []*txn.Message, time.Time) error {
 	*s.batches++
 	return nil
 }

@@ -192,7 +192,7 @@ func (p *Client) Held(context.Context) (held txn.HeldHalves) {
 
 // Send implements delivery.Broker.
 func (p *Client) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
-	return p.SendBatch(ctx, []txn.Message{m}, writeBefore)
+	return p.SendBatch(ctx, []*txn.Message{&m}, writeBefore)
 }
 
 var errTooLate = fmt.Errorf("%w: the deadline for sending has passed", remoting.ErrNotSent)
@@ -201,7 +201,7 @@ var errTooLate = fmt.Errorf("%w: the deadline for sending has passed", remoting.
 // says that the batch may be stored. It checks writeBefore only at the start of
 // each message. That is enough, because the caller's ctx ends before its lease
 // does.
-func (p *Client) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
+func (p *Client) SendBatch(ctx context.Context, messages []*txn.Message, writeBefore time.Time) error {
 	return p.sendAll(ctx, messages, func(m *txn.Message, group string) (receipt, error) {
 		if !writeBefore.IsZero() && time.Now().After(writeBefore) {
 			return receipt{}, &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonUnreachable, Cause: errTooLate}
@@ -220,7 +220,7 @@ func (p *Client) SendBatch(ctx context.Context, messages []txn.Message, writeBef
 // SEND_OK, if there is one.
 func (p *Client) Publish(ctx context.Context, list []txn.Message) (txn.SendStatus, error) {
 	worst := remoting.SendOK
-	err := p.sendAll(ctx, list, func(m *txn.Message, group string) (receipt, error) {
+	err := p.sendAll(ctx, rocketmq.Pointers(list), func(m *txn.Message, group string) (receipt, error) {
 		r, status, err := p.send(ctx, m, group)
 		worst = cmp.Or(worst, status)
 		return r, err

@@ -57,7 +57,7 @@ type sendOne func(m *txn.Message, group string) (receipt, error)
 
 // sendAll sends messages of one topic one by one, because a proxy would choose
 // the queue of a batch itself.
-func (p *Client) sendAll(ctx context.Context, list []txn.Message, send sendOne) error {
+func (p *Client) sendAll(ctx context.Context, list []*txn.Message, send sendOne) error {
 	if len(list) > 0 && list[0].Queue == txn.AnyQueue {
 		return p.sendToAnyQueue(ctx, list, send)
 	}
@@ -67,8 +67,7 @@ func (p *Client) sendAll(ctx context.Context, list []txn.Message, send sendOne) 
 	var last *knownRoute
 	var failure error
 
-	for i := range list {
-		m := &list[i]
+	for i, m := range list {
 		route, err := p.currentRoute(ctx, m.Topic)
 		if err != nil {
 			failure = batchError(i, err)
@@ -113,13 +112,13 @@ func (p *Client) sendAll(ctx context.Context, list []txn.Message, send sendOne) 
 
 // sendToAnyQueue sends messages of a NORMAL topic. They have no group, and need
 // no route.
-func (p *Client) sendToAnyQueue(ctx context.Context, list []txn.Message, send sendOne) error {
-	for i := range list {
-		r, err := send(&list[i], "")
+func (p *Client) sendToAnyQueue(ctx context.Context, list []*txn.Message, send sendOne) error {
+	for i, m := range list {
+		r, err := send(m, "")
 		if err != nil {
 			return batchError(i, err)
 		}
-		p.addNormalReceipt(ctx, list[i].Topic, r)
+		p.addNormalReceipt(ctx, m.Topic, r)
 	}
 
 	return nil
@@ -127,7 +126,7 @@ func (p *Client) sendToAnyQueue(ctx context.Context, list []txn.Message, send se
 
 // confirmQueues reads the route again after messages were sent by the route
 // before. It returns an error if one of them may be in another queue.
-func (p *Client) confirmQueues(ctx context.Context, before *knownRoute, list []txn.Message, groups []string) error {
+func (p *Client) confirmQueues(ctx context.Context, before *knownRoute, list []*txn.Message, groups []string) error {
 	topic := list[0].Topic
 	route, queryErr := p.routeSince(ctx, topic, time.Now())
 	if queryErr != nil { // other queries may have seen a change meanwhile
@@ -189,10 +188,10 @@ func (p *Client) routeSince(ctx context.Context, topic string, since time.Time) 
 // checkQueues returns an error if the route leads one of the groups to another
 // queue than that of its message, and logs each such message. The proxy may have
 // had this route already when the message arrived.
-func (p *Client) checkQueues(ctx context.Context, route *knownRoute, list []txn.Message, groups []string) error {
+func (p *Client) checkQueues(ctx context.Context, route *knownRoute, list []*txn.Message, groups []string) error {
 	var err error
 	for i, group := range groups {
-		m := &list[i]
+		m := list[i]
 		if place, writable := route.Place(m.Queue.Broker, m.Queue.ID); writable && place.Receives(group) {
 			continue
 		}

@@ -255,7 +255,7 @@ func TestEachStrayIsLogged(t *testing.T) {
 				defer cancel()
 
 				b := txn.Queue{Broker: "b"}
-				err := p.SendBatch(ctx, []txn.Message{keyedMessage(1, b), keyedMessage(2, b)}, time.Time{})
+				err := p.SendBatch(ctx, []*txn.Message{new(keyedMessage(1, b)), new(keyedMessage(2, b))}, time.Time{})
 
 				got := strings.Count(log.String(), "a copy may be in another queue")
 				if !txn.IsMaybeSent(err) || got != tc.want {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -29,25 +30,49 @@ type BatchMessage struct {
 }
 
 // BatchRequest has messages for one queue, in the order in which the broker
-// stores them.
+// stores them; see Add.
 type BatchRequest struct {
 	Topic       string
 	QueueID     int
-	Messages    []BatchMessage
 	BornAt      time.Time // zero: now
 	WriteBefore time.Time // the request is never written after this time; zero: no limit
+
+	encoded  []byte
+	count    int
+	firstKey string // the UniqKey of the first message
+	err      error  // of the first invalid message
 }
+
+// Grow makes room for messages whose sizes add up to size.
+func (b *BatchRequest) Grow(size int) { b.encoded = slices.Grow(b.encoded, size) }
+
+// Add copies a message to the end of the batch, whose Topic and QueueID must be
+// set. If the message is invalid, the batch cannot be sent.
+func (b *BatchRequest) Add(m BatchMessage) {
+	if b.count == 0 {
+		b.firstKey = m.UniqKey
+	}
+	if err := b.checkMessage(&m); err != nil && b.err == nil {
+		b.err = fmt.Errorf("message %d of the batch: %w", b.count, err)
+	}
+
+	b.encoded = m.appendTo(b.encoded)
+	b.count++
+}
+
+// Size returns the sum of the messages' sizes.
+func (b *BatchRequest) Size() int { return len(b.encoded) }
 
 // SendBatch stores the messages on a broker, in their order: all of them or
 // none (SEND_BATCH_MESSAGE). Errors are like those of Send. The result
 // describes the first message. The broker applies its size limit for a message
-// (maxMessageSize) to the sum of their Size.
+// (maxMessageSize) to the Size of the batch.
 func (s Sender) SendBatch(ctx context.Context, broker string, b *BatchRequest) (SendResult, error) {
 	req, err := s.batchRequest(broker, b)
 	if err != nil {
 		return SendResult{}, err
 	}
-	return s.send(ctx, broker, b.Topic, b.Messages[0].UniqKey, req, b.WriteBefore)
+	return s.send(ctx, broker, b.Topic, b.firstKey, req, b.WriteBefore)
 }
 
 // SendBatchOneWay is SendOneWay for a batch.
@@ -77,29 +102,29 @@ func (s Sender) batchRequest(broker string, b *BatchRequest) (*request, error) {
 		properties: Properties{{"WAIT", "true"}},
 	}
 
-	return &request{op: op, code: codeSendBatch, header: h, body: b.encode()}, nil
+	return &request{op: op, code: codeSendBatch, header: h, body: b.encoded}, nil
 }
 
 // check refuses batches that the protocol cannot express, and batches that a
 // broker would accept and corrupt.
 func (b *BatchRequest) check() error {
-	if len(b.Messages) == 0 || len(b.Messages) > MaxBatch {
-		return fmt.Errorf("%w: batch of %d messages", ErrInvalid, len(b.Messages))
+	if b.count == 0 || b.count > MaxBatch {
+		return fmt.Errorf("%w: batch of %d messages", ErrInvalid, b.count)
+	}
+	return b.err
+}
+
+func (b *BatchRequest) checkMessage(m *BatchMessage) error {
+	single := SendRequest{Topic: b.Topic, QueueID: b.QueueID, Body: m.Body, Properties: m.Properties}
+	if err := single.check(""); err != nil {
+		return err
 	}
 
-	for i := range b.Messages {
-		m := &b.Messages[i]
-		single := SendRequest{Topic: b.Topic, QueueID: b.QueueID, Body: m.Body, Properties: m.Properties}
-		if err := single.check(""); err != nil {
-			return fmt.Errorf("message %d of the batch: %w", i, err)
-		}
-
-		if m.UniqKey == "" || hasSeparator(m.UniqKey) {
-			return fmt.Errorf("%w: message %d of the batch has no id", ErrInvalid, i)
-		}
-		if size := m.propertiesSize(); size > maxProperties {
-			return fmt.Errorf("message %d of the batch: %w: properties of %d bytes", i, ErrInvalid, size)
-		}
+	if m.UniqKey == "" || hasSeparator(m.UniqKey) {
+		return fmt.Errorf("%w: no id", ErrInvalid)
+	}
+	if size := m.propertiesSize(); size > maxProperties {
+		return fmt.Errorf("%w: properties of %d bytes", ErrInvalid, size)
 	}
 
 	return nil
@@ -117,27 +142,17 @@ func (m *BatchMessage) propertiesSize() int {
 	return size
 }
 
-// encode writes the messages in the format of MessageDecoder.encodeMessages.
+// appendTo appends the message in the format of MessageDecoder.encodeMessages.
 // The broker fills in the magic number and the checksum. It keeps the order of
 // the properties, so the id comes first: an inbox then recognizes a torn copy.
-func (b *BatchRequest) encode() []byte {
-	size := 0
-	for i := range b.Messages {
-		size += b.Messages[i].Size()
-	}
+func (m *BatchMessage) appendTo(b []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(m.Size()))
+	b = append(b, 0, 0, 0, 0, 0, 0, 0, 0)
+	b = binary.BigEndian.AppendUint32(b, uint32(m.Flag))
+	b = binary.BigEndian.AppendUint32(b, uint32(len(m.Body)))
+	b = append(b, m.Body...)
+	b = binary.BigEndian.AppendUint16(b, uint16(m.propertiesSize()))
+	b = Properties{{PropUniqKey, m.UniqKey}}.appendTo(b)
 
-	w := fieldWriter{buf: make([]byte, 0, size)}
-	for i := range b.Messages {
-		m := &b.Messages[i]
-		w.buf = binary.BigEndian.AppendUint32(w.buf, uint32(m.Size()))
-		w.buf = append(w.buf, 0, 0, 0, 0, 0, 0, 0, 0)
-		w.buf = binary.BigEndian.AppendUint32(w.buf, uint32(m.Flag))
-		w.buf = binary.BigEndian.AppendUint32(w.buf, uint32(len(m.Body)))
-		w.buf = append(w.buf, m.Body...)
-		w.buf = binary.BigEndian.AppendUint16(w.buf, uint16(m.propertiesSize()))
-		w.buf = Properties{{PropUniqKey, m.UniqKey}}.appendTo(w.buf)
-		w.buf = m.Properties.appendTo(w.buf)
-	}
-
-	return w.buf
+	return m.Properties.appendTo(b)
 }

@@ -11,19 +11,29 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 
-// batchOf returns a batch of n messages, each with every field that a message
-// can have.
-func batchOf(topic string, queue, n int) *BatchRequest {
-	b := &BatchRequest{Topic: topic, QueueID: queue}
+// fullMessages returns n messages, each with every field that a message can have.
+func fullMessages(n int) (messages []BatchMessage) {
 	for i := range n {
-		b.Messages = append(b.Messages, BatchMessage{
+		messages = append(messages, BatchMessage{
 			UniqKey:    UniqKey(),
 			Body:       fmt.Appendf(nil, "body %d – 世\x00\xff", i),
 			Flag:       int32(i),
 			Properties: Properties{{PropTags, "t"}, {PropKeys, fmt.Sprint("key-", i)}, {"größe", `a "b" \ c`}},
 		})
 	}
+	return messages
+}
+
+func batchWith(topic string, queue int, messages []BatchMessage) *BatchRequest {
+	b := &BatchRequest{Topic: topic, QueueID: queue}
+	for _, m := range messages {
+		b.Add(m)
+	}
 	return b
+}
+
+func batchOf(topic string, queue, n int) *BatchRequest {
+	return batchWith(topic, queue, fullMessages(n))
 }
 
 func assertBatch(t *testing.T, want []BatchMessage, got []Message) {
@@ -49,14 +59,14 @@ func TestBatch(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	b := batchOf(topic, 2, 5)
-	sent, err := c.Sender().SendBatch(t.Context(), broker, b)
+	messages := fullMessages(5)
+	sent, err := c.Sender().SendBatch(t.Context(), broker, batchWith(topic, 2, messages))
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	got := assertQueue(t, c, topic, 2, 6)[1:]
-	assertBatch(t, b.Messages, got)
+	assertBatch(t, messages, got)
 
 	inQueue := sent.QueueID == 2 && sent.QueueOffset == 1
 	inLog := sent.CommitLogOffset == got[0].CommitLogOffset && sent.OffsetMsgID == got[0].OffsetMsgID()
@@ -88,11 +98,11 @@ func TestOneWaySends(t *testing.T) {
 		}
 	}
 
-	b := batchOf(topic, 1, 3)
-	if err := c.Sender().SendBatchOneWay(broker, b); err != nil {
+	messages := fullMessages(3)
+	if err := c.Sender().SendBatchOneWay(broker, batchWith(topic, 1, messages)); err != nil {
 		t.Fatal(err)
 	}
-	assertBatch(t, b.Messages, assertQueue(t, reader, topic, 1, alone+3)[alone:])
+	assertBatch(t, messages, assertQueue(t, reader, topic, 1, alone+3)[alone:])
 
 	// The client also reads answers to heartbeats and routes.
 	if answers := c.Stats().FramesRead - read; answers > alone/2 {
@@ -107,10 +117,7 @@ func TestBatchIsRefusedWhole(t *testing.T) {
 	topic := newTopic(t, c, 1)
 	broker := anyBroker(t, c)
 
-	large := batchOf(topic, 0, 3)
-	for i := range large.Messages {
-		large.Messages[i].Body = make([]byte, 2<<20)
-	}
+	large := batchWith(topic, 0, slices.Repeat([]BatchMessage{{UniqKey: UniqKey(), Body: make([]byte, 2<<20)}}, 3))
 	if _, err := c.Sender().SendBatch(t.Context(), broker, large); !IsCode(err, CodeSystemError) {
 		t.Errorf("over the broker's limit: got %v, want code %d", err, CodeSystemError)
 	}
@@ -135,15 +142,15 @@ func TestLargestBatch(t *testing.T) {
 	topic := newTopic(t, c, 1)
 	broker := anyBroker(t, c)
 
-	b := batchOf(topic, 0, 2)
-	b.Messages[0].Body = nil // so that Size returns the size of the rest
-	b.Messages[0].Body = make([]byte, limit-b.Messages[0].Size()-b.Messages[1].Size())
-	if _, err := c.Sender().SendBatch(t.Context(), broker, b); err != nil {
+	messages := fullMessages(2)
+	messages[0].Body = nil // so that Size returns the size of the rest
+	messages[0].Body = make([]byte, limit-messages[0].Size()-messages[1].Size())
+	if _, err := c.Sender().SendBatch(t.Context(), broker, batchWith(topic, 0, messages)); err != nil {
 		t.Fatal(err)
 	}
 
-	b.Messages[0].Body = append(b.Messages[0].Body, 'x')
-	if _, err := c.Sender().SendBatch(t.Context(), broker, b); err == nil {
+	messages[0].Body = append(messages[0].Body, 'x')
+	if _, err := c.Sender().SendBatch(t.Context(), broker, batchWith(topic, 0, messages)); err == nil {
 		t.Error("one byte more: got no error")
 	}
 
@@ -162,14 +169,14 @@ func TestInvalidBatchIsNotSent(t *testing.T) {
 	broker := anyBroker(t, c)
 
 	with := func(change func(m *BatchMessage)) *BatchRequest {
-		b := batchOf("t", 0, 3)
-		change(&b.Messages[1])
-		return b
+		messages := fullMessages(3)
+		change(&messages[1])
+		return batchWith("t", 0, messages)
 	}
 
 	for name, b := range map[string]*BatchRequest{
 		"no message":     batchOf("t", 0, 0),
-		"too many":       {Topic: "t", Messages: make([]BatchMessage, MaxBatch+1)},
+		"too many":       batchWith("t", 0, slices.Repeat(fullMessages(1), MaxBatch+1)),
 		"no topic":       batchOf("", 0, 1),
 		"negative queue": batchOf("t", -1, 1),
 		"no body":        with(func(m *BatchMessage) { m.Body = nil }),

@@ -46,6 +46,9 @@ type jsonFields struct {
 	read int     // the number of members, including null and repeated ones
 }
 
+// sendReplyFields is the number of fields in the reply to a send, the most frequent reply.
+const sendReplyFields = 6
+
 var errNoTexts = errors.New("extFields is not an object of strings")
 
 // UnmarshalJSONFrom implements json.UnmarshalerFrom.
@@ -91,6 +94,9 @@ func (f *jsonFields) readMember(d *jsontext.Decoder) error {
 	case value.Kind() != '"':
 		return errNoTexts
 	default:
+		if f.list == nil {
+			f.list = make([]Field, 0, sendReplyFields)
+		}
 		f.list = slices.Insert(f.list, i, Field{Key: key, Value: value.String()})
 		return nil
 	}

@@ -357,11 +357,11 @@ func (w *World) End(_ context.Context, h txn.Half, d txn.Decision, writeBefore t
 
 // Send implements delivery.Broker.
 func (w *World) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
-	return w.SendBatch(ctx, []txn.Message{m}, writeBefore)
+	return w.SendBatch(ctx, []*txn.Message{&m}, writeBefore)
 }
 
 // SendBatch implements delivery.Broker.
-func (w *World) SendBatch(_ context.Context, messages []txn.Message, writeBefore time.Time) error {
+func (w *World) SendBatch(_ context.Context, messages []*txn.Message, writeBefore time.Time) error {
 	ids := make([]string, len(messages))
 	for i, m := range messages {
 		ids[i] = m.TxID

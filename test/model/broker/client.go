@@ -285,12 +285,15 @@ func (c *Client) SendHalf(ctx context.Context, m txn.Message) (txn.Half, error) 
 
 // Send sends a message that becomes visible without END_TRANSACTION.
 func (c *Client) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
-	return c.SendBatch(ctx, []txn.Message{m}, writeBefore)
+	return c.SendBatch(ctx, []*txn.Message{&m}, writeBefore)
 }
 
 // SendBatch is like Send for several messages of one queue.
-func (c *Client) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
-	messages = slices.Clone(messages)
+func (c *Client) SendBatch(ctx context.Context, batch []*txn.Message, writeBefore time.Time) error {
+	messages := make([]txn.Message, len(batch)) // the request may arrive after the call has returned
+	for i, m := range batch {
+		messages[i] = *m
+	}
 	q := messages[0].Queue
 
 	_, err := c.exchange(ctx, q.Broker, "send", messages[0].TxID, writeLimits{writeBefore: writeBefore},
