@@ -104,15 +104,16 @@ func (l *Log) write(ctx context.Context, _ []uint64, buffered []bufferedEvent) e
 	return postgres.Wrap(l.db.BatchUnconfirmed(ctx, batch), "writing the history of transactions")
 }
 
-const selectNewest = `SELECT at, event, coalesce(by, ''), coalesce(detail, '')
-	FROM (SELECT n, at, event, by, detail FROM txsvc.history WHERE transaction_id = $1 ORDER BY n DESC LIMIT 100) AS h
-	ORDER BY at, n`
+var selectNewest = stmt.New(`SELECT at, event, coalesce(by, ''), coalesce(detail, '')
+	FROM (SELECT n, at, event, by, detail FROM txsvc.history
+		WHERE transaction_id = @id AND {index_scan_only} ORDER BY n DESC LIMIT 100) AS h
+	ORDER BY at, n`)
 
 // History returns the newest events of a transaction; see txn.RecordStore.
 func (l *Log) History(ctx context.Context, id string) ([]txn.Event, error) {
 	events, err := postgres.Collect(ctx, l.db, func(row pgx.CollectableRow) (e txn.Event, err error) {
 		err = row.Scan(&e.At, &e.Kind, &e.By, &e.Detail)
 		return e, err
-	}, selectNewest, id)
+	}, selectNewest, stmt.Args{"id": id})
 	return events, postgres.Wrap(err, "reading the history of transaction %s", id)
 }

@@ -1,16 +1,51 @@
 package rows
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // Further is the query for the further messages of one transaction, which name
 // it as their parent; see the SQL function. ScanFurther reads its result.
 const Further = `SELECT txsvc.further_of($1)`
+
+// furtherOfEach is Further for several ids. It returns their rows in the same order.
+const furtherOfEach = `SELECT txsvc.further_of(id) FROM unnest($1::text[]) WITH ORDINALITY AS p (id, n) ORDER BY n`
+
+// addFurther reads the further messages of a page's transactions. The page's own
+// statement cannot do that, because with IndexPlans, PostgreSQL would plan the
+// function's query again for each row.
+func (s *Table) addFurther(ctx context.Context, parents []*txn.Transaction) error {
+	if len(parents) == 0 {
+		return nil
+	}
+
+	ids := make([]string, len(parents))
+	for i, t := range parents {
+		ids[i] = t.ID
+	}
+
+	lists, err := postgres.CollectFixed(ctx, s.db, pgx.RowTo[[]byte], furtherOfEach, ids)
+	if err != nil {
+		return fmt.Errorf("listing further messages: %w", err)
+	}
+
+	for i, list := range lists {
+		parents[i].Further, err = ScanFurther(list)
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
 
 // ScanFurther reads the result of Further.
 func ScanFurther(list []byte) ([]txn.Further, error) {

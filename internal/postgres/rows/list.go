@@ -90,25 +90,25 @@ func (s *Table) listRows(ctx context.Context, f txn.Filter, limit int, after *tx
 		return f.Delivery == "" || t.Delivery == f.Delivery
 	}
 
-	var page txn.Page
-	var doubtful []int
-	// Statistics may be from a time when most rows were pending.
-	err = s.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
-		rows, err := tx.Query(ctx, text, postgres.Planned, args)
-		if err == nil {
-			page, doubtful, err = readPage(rows, limit, keep)
-		}
+	var page rowPage
+	batch := &pgx.Batch{}
+	batch.Queue(postgres.IndexPlans) // statistics may be from a time when most rows were pending
+	batch.Queue(text, args).Query(func(rows pgx.Rows) (err error) {
+		page, err = readPage(rows, limit, keep)
 		return err
 	})
-	if err != nil {
+	if err := s.db.BatchUnconfirmed(ctx, batch); err != nil {
 		return txn.Page{}, fmt.Errorf("listing transactions: %w", err)
 	}
 
-	if len(doubtful) > 0 {
-		s.confirm(ctx, page.Items, doubtful...)
+	if err := s.addFurther(ctx, page.parents); err != nil {
+		return txn.Page{}, err
+	}
+	if len(page.doubtful) > 0 {
+		s.confirm(ctx, page.Items, page.doubtful...)
 	}
 
-	return page, nil
+	return page.Page, nil
 }
 
 // pageQuery returns the query for a page.
@@ -201,10 +201,16 @@ func orAll(names []string) []string {
 	return names
 }
 
+// rowPage is a page as list.sql returns it, without further messages.
+type rowPage struct {
+	txn.Page
+	parents  []*txn.Transaction // the items that have further messages
+	doubtful []int              // the indexes of items that a crash may still undo
+}
+
 // readPage reads a page of list.sql. keep completes a transaction, and reports
-// whether it still belongs to the page. doubtful has the indexes of items that
-// a crash may still undo.
-func readPage(rows pgx.Rows, limit int, keep func(*txn.Transaction) bool) (page txn.Page, doubtful []int, err error) {
+// whether it still belongs to the page.
+func readPage(rows pgx.Rows, limit int, keep func(*txn.Transaction) bool) (page rowPage, err error) {
 	defer rows.Close()
 
 	n := 0
@@ -217,10 +223,10 @@ func readPage(rows pgx.Rows, limit int, keep func(*txn.Transaction) bool) (page 
 			break
 		}
 
-		var matches bool
-		t, doubt, err := scanRow(rows, &matches, &last)
+		var matches, isParent bool
+		t, doubt, err := scanRow(rows, &matches, &isParent, &last)
 		if err != nil {
-			return txn.Page{}, nil, err
+			return rowPage{}, err
 		}
 		n++
 		end = txn.Position{CreatedAt: t.CreatedAt, ID: t.ID}
@@ -229,8 +235,11 @@ func readPage(rows pgx.Rows, limit int, keep func(*txn.Transaction) bool) (page 
 			continue
 		}
 		page.Items = append(page.Items, t)
+		if isParent {
+			page.parents = append(page.parents, t)
+		}
 		if doubt && t.Delivery != txn.DeliveryDelivered {
-			doubtful = append(doubtful, len(page.Items)-1)
+			page.doubtful = append(page.doubtful, len(page.Items)-1)
 		}
 	}
 	rows.Close()
@@ -239,5 +248,5 @@ func readPage(rows pgx.Rows, limit int, keep func(*txn.Transaction) bool) (page 
 		page.Next = &end
 	}
 
-	return page, doubtful, rows.Err()
+	return page, rows.Err()
 }

@@ -14,8 +14,9 @@
 
 -- macro: page_of(source)
 -- Walks through the rows of a query, from the position (@at, @id) on. It returns
--- the columns for scanRow, whether the row matches, and whether the page ends
--- early. Long columns are left out or shortened, to bound the size of a page.
+-- the columns for scanRow, whether the row matches, whether it has further
+-- messages, and whether the page ends early. Long columns are left out or
+-- shortened, to bound the size of a page.
 WITH walk AS (
     SELECT t.id, t.created_at, row_number() OVER (ORDER BY t.created_at DESC, t.id DESC) AS n,
         {allows(@kind, t.kind)} AND {allows(@topic, t.topic)}
@@ -52,7 +53,7 @@ found AS MATERIALIZED (
 page AS (
     SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS messages_so_far FROM found)
 
-SELECT {row_columns},
+SELECT {row_columns(NULL::json)},
     NULL::text[] AS keys,
     NULL::jsonb AS properties,
     NULL::json AS result,
@@ -64,7 +65,7 @@ SELECT {row_columns},
         WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)
         ELSE t.last_error END, ''), 1000) AS pending_reason,
     (SELECT txsvc.may_be_lost()),
-    page.matches, page.ends_walk OR page.messages_so_far >= @messages
+    page.matches, page.messages > 0, page.ends_walk OR page.messages_so_far >= @messages
 FROM page JOIN txsvc.transactions t ON t.id = page.id
 WHERE page.messages_so_far - page.messages < @messages
 ORDER BY page.created_at DESC, page.id DESC

@@ -32,7 +32,8 @@ func New(db *postgres.DB, marks *Marks, producers *watermarks.Producers) *Table 
 }
 
 // lastAnswer returns the last answer of a prepared row's participant.
-const lastAnswer = `SELECT coalesce((SELECT answer FROM txsvc.prepared WHERE id = $1), '')`
+var lastAnswer = stmt.New(`SELECT coalesce(
+	(SELECT answer FROM txsvc.prepared WHERE id = @id AND {index_scan_only}), '')`)
 
 // Find returns the row with the id, or txn.ErrNotFound. A crash of the database
 // may still undo a new row, so Find waits until the row is durable. If that is
@@ -48,7 +49,8 @@ func (s *Table) Find(ctx context.Context, id string) (*txn.Transaction, error) {
 	}
 
 	if t.State == txn.StatePrepared {
-		if err := s.db.Pool().QueryRow(ctx, lastAnswer, id).Scan(&t.PendingReason); err != nil {
+		err := s.db.Pool().QueryRow(ctx, lastAnswer, stmt.Args{"id": id}).Scan(&t.PendingReason)
+		if err != nil {
 			return nil, fmt.Errorf("reading the participant's last answer about transaction %s: %w", id, err)
 		}
 	}
@@ -87,9 +89,9 @@ func (s *Table) read(ctx context.Context, id string) (*txn.Transaction, error) {
 
 // selectExisting returns the ids whose rows still belong to the attempts that began
 // at the given times.
-var selectExisting = stmt.New(`SELECT coalesce(array_agg(t.id), '{}')
+var selectExisting = stmt.New(`SELECT coalesce(array_agg(r.id), '{}')
 	FROM unnest(@ids::text[], @began::timestamptz[]) AS r (id, began)
-	JOIN txsvc.transactions t ON t.id = r.id AND t.created_at = r.began`)
+	WHERE r.began = (SELECT t.created_at FROM txsvc.transactions t WHERE t.id = r.id AND {index_scan_only})`)
 
 // confirm waits until the rows of read at the indexes in doubtful are durable.
 // A row that it cannot confirm gets an unknown outcome. The proof is that a
@@ -120,11 +122,14 @@ var selectBody = statements.Get("selectBody")
 
 // Payload returns the body of the transaction's message; nil if the body is not
 // kept or the transaction does not exist.
-func (s *Table) Payload(ctx context.Context, id string) (body []byte, err error) {
+func (s *Table) Payload(ctx context.Context, id string) ([]byte, error) {
 	seq, _ := seqOf(id)
-	body, err = postgres.Value[[]byte](ctx, s.db, selectBody, postgres.Planned, stmt.Args{"id": id, "seq": seq})
+	bodies, err := postgres.CollectFixed(ctx, s.db, pgx.RowTo[[]byte], selectBody, stmt.Args{"id": id, "seq": seq})
+	if err != nil {
+		return nil, fmt.Errorf("reading the payload of transaction %s: %w", id, err)
+	}
 
-	return body, postgres.Wrap(err, "reading the payload of transaction %s", id)
+	return bodies[0], nil // the statement always returns one row
 }
 
 // withoutOutcome returns a transaction without its outcome.

@@ -4,9 +4,10 @@ CASE WHEN {row}.delivery <> 'tracked' THEN {row}.delivery
     WHEN {watermark_confirms({row})} THEN 'delivered'
     ELSE 'pending' END
 
--- macro: row_columns
+-- macro: row_columns(further)
 -- The first columns for scanRow, from the row t. The long columns follow in each
--- statement, because a list leaves them out or shortens them.
+-- statement, because a list leaves them out or shortens them. A list also reads the
+-- further messages apart; see addFurther.
 t.id, coalesce(t.tenant, ''), t.kind, t.state, {shown_delivery(t)},
 -- The entry of txsvc.visible that says when a tracked message became visible; see
 -- watermarks.VisibleAt. A former exception has an entry of its own, with a "+".
@@ -20,7 +21,12 @@ t.abandoned, t.shard_key, t.topic, t.tag,
 t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
 t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = {parked_lease}, false),
-coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at)
+coalesce(t.fingerprint, t.request_hash), {further}, coalesce(t.requested_at, t.deliver_at)
+
+-- macro: has_child_in(table)
+-- A row of the table names the row t as its parent. The column id has the collation
+-- "C", which the indexes on parent cannot search for.
+(SELECT true FROM {table} WHERE parent = t.id COLLATE "default" AND {index_scan_only} LIMIT 1)
 
 -- macro: published_at(seq)
 -- The messages p with a sequence number. txsvc.published has no index on ids, so a
@@ -40,7 +46,9 @@ p.keys, p.properties, p.uniq_key, p.created_at, p.ordered
 -- name: selectRow
 -- Of a result above @max_result bytes, the statement returns only the size, because
 -- reading such a result would take several times its size in memory.
-SELECT {row_columns},
+-- The two searches for a further message cost less than a call that finds nothing.
+SELECT {row_columns(CASE WHEN {has_child_in(txsvc.transactions)} OR {has_child_in(txsvc.published)}
+        THEN txsvc.further_of(t.id) END)},
     keys,
     properties,
     CASE WHEN octet_length(result::text) <= @max_result THEN result END AS result,
@@ -50,7 +58,7 @@ SELECT {row_columns},
     txsvc.may_be_lost(),
     -- The row never had a body of its own, so its message has the result.
     state = 'committed' AND outbox AND result IS NOT NULL AND body IS NULL AND drops_body IS NULL AS result_is_body
-FROM txsvc.transactions t WHERE id = @id;
+FROM txsvc.transactions t WHERE id = @id AND {index_scan_only};
 
 
 -- name: selectOrigin

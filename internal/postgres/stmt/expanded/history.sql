@@ -17,3 +17,11 @@ INSERT INTO txsvc.history (transaction_id, at, event, by, detail)
         WITH ORDINALITY AS e (id, at, event, by, detail, position),
         LATERAL (SELECT id FROM txsvc.transactions WHERE id = e.id FOR KEY SHARE) AS t
     ORDER BY e.position;
+
+
+-- $1: id
+PREPARE history_selectNewest AS
+SELECT at, event, coalesce(by, ''), coalesce(detail, '')
+    FROM (SELECT n, at, event, by, detail FROM txsvc.history
+        WHERE transaction_id = $1 AND (current_timestamp IS NOT NULL OR txsvc.costly()) ORDER BY n DESC LIMIT 100) AS h
+    ORDER BY at, n;

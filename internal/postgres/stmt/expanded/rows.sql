@@ -175,6 +175,12 @@ SELECT coalesce(p.id, p.uniq_key), coalesce(p.tenant, ''), p.shard_key, p.topic,
 p.keys, p.properties, p.uniq_key, p.created_at, p.ordered FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND seq = $1 LIMIT 1) AS p WHERE coalesce(p.id, p.uniq_key) = $2;
 
 
+-- $1: id
+PREPARE rows_lastAnswer AS
+SELECT coalesce(
+    (SELECT answer FROM txsvc.prepared WHERE id = $1 AND (current_timestamp IS NOT NULL OR txsvc.costly())), '');
+
+
 -- $1: kind
 -- $2: topic
 -- $3: shard_key
@@ -241,7 +247,7 @@ t.abandoned, t.shard_key, t.topic, t.tag,
 t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
 t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = 'infinity', false),
-coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
+coalesce(t.fingerprint, t.request_hash), NULL::json, coalesce(t.requested_at, t.deliver_at),
     NULL::text[] AS keys,
     NULL::jsonb AS properties,
     NULL::json AS result,
@@ -253,7 +259,7 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
         WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)
         ELSE t.last_error END, ''), 1000) AS pending_reason,
     (SELECT txsvc.may_be_lost()),
-    page.matches, page.ends_walk OR page.messages_so_far >= $20
+    page.matches, page.messages > 0, page.ends_walk OR page.messages_so_far >= $20
 FROM page JOIN txsvc.transactions t ON t.id = page.id
 WHERE page.messages_so_far - page.messages < $20
 ORDER BY page.created_at DESC, page.id DESC;
@@ -360,7 +366,7 @@ t.abandoned, t.shard_key, t.topic, t.tag,
 t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
 t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = 'infinity', false),
-coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
+coalesce(t.fingerprint, t.request_hash), NULL::json, coalesce(t.requested_at, t.deliver_at),
     NULL::text[] AS keys,
     NULL::jsonb AS properties,
     NULL::json AS result,
@@ -372,7 +378,7 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
         WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)
         ELSE t.last_error END, ''), 1000) AS pending_reason,
     (SELECT txsvc.may_be_lost()),
-    page.matches, page.ends_walk OR page.messages_so_far >= $20
+    page.matches, page.messages > 0, page.ends_walk OR page.messages_so_far >= $20
 FROM page JOIN txsvc.transactions t ON t.id = page.id
 WHERE page.messages_so_far - page.messages < $20
 ORDER BY page.created_at DESC, page.id DESC;
@@ -456,7 +462,7 @@ t.abandoned, t.shard_key, t.topic, t.tag,
 t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
 t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = 'infinity', false),
-coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
+coalesce(t.fingerprint, t.request_hash), NULL::json, coalesce(t.requested_at, t.deliver_at),
     NULL::text[] AS keys,
     NULL::jsonb AS properties,
     NULL::json AS result,
@@ -468,7 +474,7 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
         WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)
         ELSE t.last_error END, ''), 1000) AS pending_reason,
     (SELECT txsvc.may_be_lost()),
-    page.matches, page.ends_walk OR page.messages_so_far >= $20
+    page.matches, page.messages > 0, page.ends_walk OR page.messages_so_far >= $20
 FROM page JOIN txsvc.transactions t ON t.id = page.id
 WHERE page.messages_so_far - page.messages < $20
 ORDER BY page.created_at DESC, page.id DESC;
@@ -540,7 +546,7 @@ t.abandoned, t.shard_key, t.topic, t.tag,
 t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
 t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = 'infinity', false),
-coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
+coalesce(t.fingerprint, t.request_hash), NULL::json, coalesce(t.requested_at, t.deliver_at),
     NULL::text[] AS keys,
     NULL::jsonb AS properties,
     NULL::json AS result,
@@ -552,7 +558,7 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
         WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)
         ELSE t.last_error END, ''), 1000) AS pending_reason,
     (SELECT txsvc.may_be_lost()),
-    page.matches, page.ends_walk OR page.messages_so_far >= $20
+    page.matches, page.messages > 0, page.ends_walk OR page.messages_so_far >= $20
 FROM page JOIN txsvc.transactions t ON t.id = page.id
 WHERE page.messages_so_far - page.messages < $20
 ORDER BY page.created_at DESC, page.id DESC;
@@ -624,7 +630,7 @@ t.abandoned, t.shard_key, t.topic, t.tag,
 t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
 t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = 'infinity', false),
-coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
+coalesce(t.fingerprint, t.request_hash), NULL::json, coalesce(t.requested_at, t.deliver_at),
     NULL::text[] AS keys,
     NULL::jsonb AS properties,
     NULL::json AS result,
@@ -636,7 +642,7 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
         WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)
         ELSE t.last_error END, ''), 1000) AS pending_reason,
     (SELECT txsvc.may_be_lost()),
-    page.matches, page.ends_walk OR page.messages_so_far >= $20
+    page.matches, page.messages > 0, page.ends_walk OR page.messages_so_far >= $20
 FROM page JOIN txsvc.transactions t ON t.id = page.id
 WHERE page.messages_so_far - page.messages < $20
 ORDER BY page.created_at DESC, page.id DESC;
@@ -734,7 +740,7 @@ t.abandoned, t.shard_key, t.topic, t.tag,
 t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
 t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = 'infinity', false),
-coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
+coalesce(t.fingerprint, t.request_hash), NULL::json, coalesce(t.requested_at, t.deliver_at),
     NULL::text[] AS keys,
     NULL::jsonb AS properties,
     NULL::json AS result,
@@ -746,7 +752,7 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
         WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)
         ELSE t.last_error END, ''), 1000) AS pending_reason,
     (SELECT txsvc.may_be_lost()),
-    page.matches, page.ends_walk OR page.messages_so_far >= $20
+    page.matches, page.messages > 0, page.ends_walk OR page.messages_so_far >= $20
 FROM page JOIN txsvc.transactions t ON t.id = page.id
 WHERE page.messages_so_far - page.messages < $20
 ORDER BY page.created_at DESC, page.id DESC;
@@ -973,9 +979,9 @@ FROM wanted;
 -- $1: ids
 -- $2: began
 PREPARE rows_selectExisting AS
-SELECT coalesce(array_agg(t.id), '{}')
+SELECT coalesce(array_agg(r.id), '{}')
     FROM unnest($1::text[], $2::timestamptz[]) AS r (id, began)
-    JOIN txsvc.transactions t ON t.id = r.id AND t.created_at = r.began;
+    WHERE r.began = (SELECT t.created_at FROM txsvc.transactions t WHERE t.id = r.id AND (current_timestamp IS NOT NULL OR txsvc.costly()));
 
 
 -- $1: ids
@@ -1036,7 +1042,8 @@ t.abandoned, t.shard_key, t.topic, t.tag,
 t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
 t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = 'infinity', false),
-coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
+coalesce(t.fingerprint, t.request_hash), CASE WHEN (SELECT true FROM txsvc.transactions WHERE parent = t.id COLLATE "default" AND (current_timestamp IS NOT NULL OR txsvc.costly()) LIMIT 1) OR (SELECT true FROM txsvc.published WHERE parent = t.id COLLATE "default" AND (current_timestamp IS NOT NULL OR txsvc.costly()) LIMIT 1)
+        THEN txsvc.further_of(t.id) END, coalesce(t.requested_at, t.deliver_at),
     keys,
     properties,
     CASE WHEN octet_length(result::text) <= $1 THEN result END AS result,
@@ -1045,4 +1052,4 @@ coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requ
     coalesce(last_error, '') AS pending_reason,
     txsvc.may_be_lost(),
     state = 'committed' AND outbox AND result IS NOT NULL AND body IS NULL AND drops_body IS NULL AS result_is_body
-FROM txsvc.transactions t WHERE id = $2;
+FROM txsvc.transactions t WHERE id = $2 AND (current_timestamp IS NOT NULL OR txsvc.costly());
