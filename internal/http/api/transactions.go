@@ -10,6 +10,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/go-json-experiment/json/jsontext"
+
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/http/input"
 	"github.com/txsvc/txsvc/internal/http/reply"
@@ -283,7 +285,8 @@ func (h *Handlers) GetTransaction(w http.ResponseWriter, r *http.Request) error 
 		}
 
 		t.Payload = payload
-		if !json.Valid(payload) || !utf8.Valid(payload) { // a published body can be any bytes
+		isJSON := jsontext.Value(payload).IsValid(reply.Lenient) && utf8.Valid(payload)
+		if !isJSON { // a published body can be any bytes
 			t.Payload = json.RawMessage("null")
 			t.OtherPayload = payload
 		}
