@@ -21,6 +21,12 @@ final class InboxTable {
   private static final String FIRST_TIME =
       "select txsvc_inbox.first_time(?::text, ?::text, ?::text)";
 
+  /** Stores the three rows of a message with a digest, from left to right. */
+  private static final String FIRST_TIMES =
+      "select txsvc_inbox.first_time(?::text, ?::text, ?::text),"
+          + " txsvc_inbox.first_time(?::text, ?::text, ?::text),"
+          + " txsvc_inbox.first_time(?::text, ?::text, ?::text)";
+
   private static final String MYSQL_INSERT =
       "insert into txsvc_inbox (consumer_group, topic, message_id) values (?, ?, ?)";
   private static final String MYSQL_COUNT =
@@ -58,13 +64,14 @@ final class InboxTable {
    * lacks it, and the library needs only the table.
    */
   boolean record(String group, Received message) {
-    boolean newId = insert(group, message.topic, message.id);
     if (message.digest == null) {
-      return newId;
+      return insert(group, message.topic, message.id);
     }
 
-    boolean hadDigest = !insert(group, message.topic, message.id + "#");
-    boolean newDigest = insert(group, message.topic, ownRow(message));
+    boolean[] isNew = insert(group, message.topic, message.id, message.id + "#", ownRow(message));
+    boolean newId = isNew[0];
+    boolean hadDigest = !isNew[1];
+    boolean newDigest = isNew[2];
 
     return newDigest && (newId || hadDigest);
   }
@@ -129,6 +136,23 @@ final class InboxTable {
     }
 
     return database.queryForObject(FIRST_TIME, Boolean.class, group, topic, id);
+  }
+
+  /** Inserts three rows in their order. In PostgreSQL, that takes one round trip. */
+  private boolean[] insert(String group, String topic, String first, String second, String third) {
+    if (database.isMysql()) {
+      return new boolean[] {
+        insertIntoMysql(group, topic, first),
+        insertIntoMysql(group, topic, second),
+        insertIntoMysql(group, topic, third)
+      };
+    }
+
+    Object[] keys = {group, topic, first, group, topic, second, group, topic, third};
+    return database.queryForObject(
+        FIRST_TIMES,
+        (row, number) -> new boolean[] {row.getBoolean(1), row.getBoolean(2), row.getBoolean(3)},
+        keys);
   }
 
   private boolean insertIntoMysql(String... key) {
