@@ -1014,6 +1014,7 @@ CREATE OR REPLACE FUNCTION txsvc.further_of(owner_id text)
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
 AS '
 BEGIN
     RETURN (SELECT json_agg(json_build_object(''ID'', m.id, ''MessageID'', m.uniq_key, ''Topic'', m.topic, ''ShardKey'', m.shard_key, ''Tag'', m.tag,

@@ -1101,6 +1101,8 @@ $$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION txsvc.is_plain_call FROM PUBLIC;
 
+ALTER FUNCTION txsvc.further_of SET plan_cache_mode = force_generic_plan;
+
 -- Each role keeps its right on a renamed function, also without default privileges.
 -- +goose StatementBegin
 DO $$

@@ -5,11 +5,13 @@
 -- This is a function so that it can turn off sequential scans: with old
 -- statistics, PostgreSQL would read the whole table of transactions. An argument
 -- from the column id has the collation "C", which the indexes on parent cannot
--- search for.
+-- search for. The stored plan is forced, because a caller that turns off sorts would
+-- make it look costly for the rest of the session.
 CREATE FUNCTION txsvc.further_of(owner_id text) RETURNS json
 LANGUAGE plpgsql STABLE
 SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
+SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     RETURN (

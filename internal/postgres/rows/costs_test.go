@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
@@ -92,6 +95,36 @@ func TestLookupReadsFurtherMessagesOfParentsOnly(t *testing.T) {
 
 	if got := e.Statistic(furtherCalls); got != 2 {
 		t.Errorf("got %d calls of txsvc.further_of, want 2", got)
+	}
+}
+
+// Callers use different settings for the planner, and so may the database. None of
+// them may make a session plan the function's query for each call.
+func TestFurtherOfKeepsItsPlan(t *testing.T) {
+	t.Parallel()
+	e := newWithParents(t)
+
+	config, err := pgx.ParseConfig(e.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plans := 0
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
+		if n.Message == "plan:" {
+			plans++
+		}
+	}
+	conn, err := pgx.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+
+	_, err = conn.Exec(t.Context(), `SET plan_cache_mode = force_custom_plan;
+		SET debug_print_plan = on; SET client_min_messages = log;
+		SELECT txsvc.further_of('tx-' || n) FROM generate_series(1, 20) AS n`)
+	if err != nil || plans != 2 {
+		t.Errorf("got %d plans (%v), want one for the statement and one for the function", plans, err)
 	}
 }
 

@@ -19,9 +19,8 @@ const Further = `SELECT txsvc.further_of($1)`
 // furtherOfEach is Further for several ids. It returns their rows in the same order.
 const furtherOfEach = `SELECT txsvc.further_of(id) FROM unnest($1::text[]) WITH ORDINALITY AS p (id, n) ORDER BY n`
 
-// addFurther reads the further messages of a page's transactions. The page's own
-// statement cannot do that, because with IndexPlans, PostgreSQL would plan the
-// function's query again for each row.
+// addFurther reads the further messages of a page's transactions, with a stored
+// plan. PostgreSQL plans the page's own statement for each call.
 func (s *Table) addFurther(ctx context.Context, parents []*txn.Transaction) error {
 	if len(parents) == 0 {
 		return nil
