@@ -39,10 +39,11 @@ func applyMissing(ctx context.Context, as logins, set Set, notify func(string)) 
 		}
 	}
 	for _, version := range guarded {
-		err := applyBesidePublishers(ctx, as, provider, version-1, notify)
-		if err == nil {
-			err = applyBesidePublishers(ctx, as, provider, version, notify)
+		if err := applyBesidePublishers(ctx, as, provider, version-1, notify); err != nil {
+			return err
 		}
+
+		err := applyBesidePublishers(ctx, as, provider, version, notify)
 		if isLockFailure(err) {
 			return fmt.Errorf("%w; %s", err, gateWayOut)
 		}
