@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/rig"
@@ -98,13 +97,6 @@ func (b *bench) serveOne(ctx context.Context, c *contender) (*process, error) {
 	}
 
 	return p, nil
-}
-
-// signal sends a signal to all replicas.
-func (p *process) signal(s syscall.Signal) {
-	for _, one := range p.replicas() {
-		one.Signal(s)
-	}
 }
 
 // stop stops each replica in turn.

@@ -65,9 +65,7 @@ func (b *bench) preparePublish(ctx context.Context, topic string) (err error) {
 		return err
 	}
 
-	// Debezium's connection has to outlast the other relay's turn; see inTurns.
-	settings := map[string]string{"wal_level": "logical", "min_wal_size": "4GB", "wal_sender_timeout": "0"}
-	if err := b.startStack(ctx, settings); err != nil {
+	if err := b.startStack(ctx, map[string]string{"wal_level": "logical", "min_wal_size": "4GB"}); err != nil {
 		return err
 	}
 	if err := migrations.Up(ctx, b.databaseURL, migrations.Core); err != nil {

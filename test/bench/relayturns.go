@@ -6,20 +6,14 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/tools/devstack"
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // coldBacklogs is the number of backlogs that do not count, because the JVMs
 // still compile.
 const coldBacklogs = 2
-
-// compileTime is how long a relay keeps running after its turn. A JVM would
-// otherwise leave its compiling to the next turn, and be measured too slow.
-const compileTime = 2 * time.Second
 
 // relayRun is the measurement of one relay. Each relay has its own PostgreSQL
 // and broker, so that Debezium does not read the log of the other, and both
@@ -54,7 +48,6 @@ func measurePublish(ctx context.Context, o options) error {
 		if err := r.start(ctx); err != nil {
 			return err
 		}
-		r.process.signal(syscall.SIGSTOP) // until its turn
 	}
 
 	if err := inTurns(ctx, runs, o.Rounds, (*relayRun).commit); err != nil {
@@ -70,8 +63,8 @@ func measurePublish(ctx context.Context, o options) error {
 			ratioOf(runs[0].with, runs[1].with))
 	}
 
-	// Debezium reports first and then ends, with its servers, because latency is to
-	// be that of an idle machine.
+	// Debezium reports first and then ends, because it polls each millisecond,
+	// and latency is to be that of an idle machine.
 	for i, r := range slices.Backward(runs) {
 		if err := inTurns(ctx, runs[i:], 1, (*relayRun).report); err != nil {
 			return err
@@ -85,26 +78,19 @@ func measurePublish(ctx context.Context, o options) error {
 
 func (r *relayRun) close() {
 	if r.process != nil {
-		r.process.signal(syscall.SIGCONT)
 		r.process.stop()
 	}
 	r.bench.close()
 }
 
-// inTurns lets a relay's process run only in its own turns. Even without messages,
-// Debezium polls each millisecond, and would take CPU time from the other relay.
 func inTurns(ctx context.Context, runs []*relayRun, rounds int, turn func(*relayRun, context.Context) error) error {
 	for _, r := range slices.Repeat(runs, rounds) {
-		r.process.signal(syscall.SIGCONT)
-		if err := turn(r, ctx); err != nil {
-			return err
-		}
-
 		if err := r.relay.awaitAllSent(ctx); err != nil {
 			return err
 		}
-		pause.For(ctx, compileTime)
-		r.process.signal(syscall.SIGSTOP)
+		if err := turn(r, ctx); err != nil {
+			return err
+		}
 	}
 
 	return nil
