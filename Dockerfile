@@ -1,6 +1,6 @@
 # The service alone; PostgreSQL and RocketMQ are other containers (docker-compose.yml).
 # To build from mirrors, set the build arguments GOPROXY, GO_IMAGE and BASE_IMAGE.
-ARG GO_IMAGE=golang:1.26-bookworm
+ARG GO_IMAGE=golang:1.27-bookworm
 ARG BASE_IMAGE=gcr.io/distroless/static-debian12:nonroot
 
 FROM ${GO_IMAGE} AS build

@@ -71,8 +71,7 @@ func ExampleSubmitError() {
 		Payload:  struct{}{},
 	})
 
-	var failed *client.SubmitError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*client.SubmitError](err); ok {
 		fmt.Println(failed.Attempts, failed.Unknown, len(failed.ID), errors.Is(err, client.CodeBrokerUnavailable))
 	}
 	// Output: 2 false 36 true

@@ -11,8 +11,7 @@ import (
 	"net/url"
 	"strconv"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 // TransactionRequest asks the service to run a transaction.
@@ -209,11 +208,7 @@ func (c *Client) Submit(ctx context.Context, t TransactionRequest) (*Transaction
 	}
 
 	if t.ID == "" {
-		id, err := uuid.NewV7()
-		if err != nil {
-			return nil, fmt.Errorf("client: making an id: %w", err)
-		}
-		t.ID = id.String()
+		t.ID = uuid.NewV7().String()
 	}
 
 	// The payload is added after encoding, so that its bytes stay as they are.

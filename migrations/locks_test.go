@@ -155,7 +155,7 @@ func TestMigrationsAreMadeBesideWriters(t *testing.T) {
 			}
 		}
 
-		for _, direction := range strings.Split(string(text), "-- +goose Down") {
+		for direction := range strings.SplitSeq(string(text), "-- +goose Down") {
 			if strings.Count(direction, "\nSET lock_timeout") != strings.Count(direction, "\nRESET lock_timeout") {
 				t.Errorf("%s: SET lock_timeout without RESET: the next statement would keep others waiting", path)
 			}

@@ -14,10 +14,7 @@ func TestImports(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	allowed := []string{
-		"github.com/txsvc/txsvc/", "github.com/go-json-experiment/json", "github.com/google/uuid",
-		"golang.org/x/sync/",
-	}
+	allowed := []string{"github.com/txsvc/txsvc/", "golang.org/x/sync/"}
 	for path := range strings.Lines(string(out)) {
 		path = strings.TrimSpace(path)
 		first, _, _ := strings.Cut(path, "/")

@@ -444,7 +444,7 @@ func assertMistakes(t *testing.T, err error, spec, want string) {
 
 	var got []string
 	if e, ok := errors.AsType[*config.Error](err); ok {
-		for _, line := range strings.Split(e.Error(), "\n") {
+		for line := range strings.SplitSeq(e.Error(), "\n") {
 			line = strings.TrimPrefix(line, "kinds.yaml:")
 			got = append(got, strings.Replace(line, " topics.t.selector", " ", 1))
 		}

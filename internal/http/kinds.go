@@ -1,11 +1,10 @@
 package http
 
 import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"net/http"
 	"time"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/txsvc/txsvc/internal/http/permit"
 	"github.com/txsvc/txsvc/internal/http/reply"

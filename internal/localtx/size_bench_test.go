@@ -7,8 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/test/harness/pgtest"
@@ -96,7 +96,7 @@ func manyRuns(b *testing.B, e *pgtest.Env, random bool, count int) time.Duration
 	for range inFlight {
 		all.Go(func() {
 			for range count / inFlight {
-				id := uuid.Must(uuid.NewV7())
+				id := uuid.NewV7()
 				if random {
 					id = uuid.New()
 				}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -31,9 +32,7 @@ func consumerProperties(m txn.Message) map[string]string {
 		"TX_KIND":       m.Kind,
 		"traceparent":   m.Traceparent,
 	}
-	for name, value := range m.Properties {
-		p[name] = value
-	}
+	maps.Copy(p, m.Properties)
 
 	return p
 }

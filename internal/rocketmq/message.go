@@ -123,7 +123,7 @@ func fromStoredMessage(broker string, m *remoting.Message) txn.Message {
 		Queue:       txn.Queue{Broker: broker, ID: int(m.QueueID)},
 	}
 
-	for _, key := range strings.Fields(p.Get(remoting.PropKeys)) {
+	for key := range strings.FieldsSeq(p.Get(remoting.PropKeys)) {
 		if key != message.TxID {
 			message.Keys = append(message.Keys, key)
 		}

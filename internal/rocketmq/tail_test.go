@@ -91,7 +91,7 @@ func TestTailFromTheStart(t *testing.T) {
 
 	r := f.tail(true)
 	numbers := make(map[txn.Queue]int)
-	for got := 0; got < topicQueues*(before+after); got++ {
+	for got := range topicQueues * (before + after) {
 		if got == topicQueues*before { // all old messages are read, so the next ones arrive while Tail waits
 			for n := range after {
 				f.sendNumbered(before + n)

@@ -6,8 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -17,7 +16,10 @@ func randomKeys() []string {
 	source := rand.NewChaCha8([32]byte{1})
 	keys := make([]string, manyKeys)
 	for i := range keys {
-		keys[i] = uuid.Must(uuid.NewRandomFromReader(source)).String()
+		var id uuid.UUID
+		_, _ = source.Read(id[:])
+		id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // version 4
+		keys[i] = id.String()
 	}
 	return keys
 }

@@ -1,14 +1,13 @@
 package selector
 
 import (
+	"encoding/json/jsontext"
 	"errors"
 	"math"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )

@@ -53,7 +53,7 @@ var reservedNames = func() map[string]string {
 		"RocketMQ's brokers use it": `CLUSTER TRANSFER_FLAG CORRECTION_FLAG MQ2_FLAG PROPERTY_FORWARD_QUEUE_ID
 			REDIRECT CRC32 E_T`,
 	} {
-		for _, name := range strings.Fields(list) {
+		for name := range strings.FieldsSeq(list) {
 			names[name] = why
 		}
 	}

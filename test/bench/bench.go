@@ -105,8 +105,8 @@ func (b *bench) onClose(f func()) { b.closers = append(b.closers, f) }
 
 func (b *bench) close() {
 	b.stopAll()
-	for i := len(b.closers) - 1; i >= 0; i-- {
-		b.closers[i]()
+	for _, closer := range slices.Backward(b.closers) {
+		closer()
 	}
 }
 

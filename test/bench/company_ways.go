@@ -5,8 +5,7 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 // companyWay is a way of sending, with the topics that it uses: those whose numbers
@@ -99,7 +98,7 @@ func (in *installation) send(ctx context.Context, t traffic, n int) (refusal str
 	}
 
 	topic := in.topic(number)
-	id := uuid.Must(uuid.NewV7()).String()
+	id := uuid.NewV7().String()
 	key := fmt.Sprintf("%s-%d-%d", w.name, number, turn%cmp.Or(t.keys, companyKeys))
 	payload := fmt.Sprintf(`{"n":%d,"text":"two of tea, one cup; ring twice"}`, n)
 

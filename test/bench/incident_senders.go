@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
@@ -89,7 +89,7 @@ func (d *deployment) newSQLSender(ctx context.Context, w way) (sender, error) {
 	d.onClose(pool.Close)
 
 	return func(ctx context.Context, n int) string {
-		id := uuid.Must(uuid.NewV7()).String()
+		id := uuid.NewV7().String()
 		key := fmt.Sprint("customer-", n%w.keys)
 		body := fmt.Sprintf(`{"n":%d,"customer":%q,"text":"two of tea, one cup; ring twice"}`, n, key)
 

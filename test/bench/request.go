@@ -7,8 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 // appendNote appends the fields of the n-th request, which inserts a note. All
@@ -45,7 +44,7 @@ func (c *contender) appendBody(b []byte, n int) []byte {
 	b = append(b, '{')
 	if c.apiKey != "" && !c.withoutID {
 		b = append(b, `"id":"`...)
-		b = append(b, uuid.Must(uuid.NewV7()).String()...)
+		b = append(b, uuid.NewV7().String()...)
 		b = append(b, `",`...)
 	}
 	b = c.fields(b, n, c.keys)

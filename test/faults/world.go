@@ -127,8 +127,8 @@ func newWorld(ctx context.Context, o Options) (_ *world, err error) {
 }
 
 func (w *world) close() {
-	for i := len(w.closers) - 1; i >= 0; i-- {
-		w.closers[i]()
+	for _, closer := range slices.Backward(w.closers) {
+		closer()
 	}
 	w.closers = nil
 }

@@ -3,10 +3,9 @@ package orders
 import (
 	_ "embed"
 	stdjson "encoding/json"
+	"encoding/json/v2"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/txsvc/txsvc"
 )

@@ -2,11 +2,10 @@ package operator
 
 import (
 	"context"
+	"encoding/json/v2"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/http/reply"

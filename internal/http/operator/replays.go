@@ -2,12 +2,11 @@ package operator
 
 import (
 	"context"
+	"encoding/json/v2"
 	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/deadletters"

@@ -1,13 +1,13 @@
 package sqlstate
 
 import (
+	"encoding/json/jsontext"
 	"math"
 	"math/big"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/postgres"
@@ -37,7 +37,7 @@ func (m *Messages) ShareTopics(topics []string) {
 	m.rank = rank{topics: hash, own: hash + rand.Text()[:8] + "/"}
 }
 
-func (r rank) newToken() string { return r.own + uuid.NewString() }
+func (r rank) newToken() string { return r.own + uuid.New().String() }
 
 // follows reports whether the token's process has the same topics and a lower rank.
 func (r rank) follows(token string) bool { return strings.HasPrefix(token, r.topics) && token < r.own }

@@ -2,6 +2,7 @@ package remoting
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -44,9 +45,9 @@ type Properties []Property
 // Get returns a property's value, or "" if the property is missing. As in
 // RocketMQ, the last one counts if several have the same name.
 func (p Properties) Get(name string) string {
-	for i := len(p) - 1; i >= 0; i-- {
-		if p[i].Name == name {
-			return p[i].Value
+	for _, property := range slices.Backward(p) {
+		if property.Name == name {
+			return property.Value
 		}
 	}
 	return ""

@@ -2,12 +2,11 @@ package verify
 
 import (
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
-
-	"github.com/go-json-experiment/json"
 )
 
 // apiRows reads rows with GET if there is no database to read. It only finds

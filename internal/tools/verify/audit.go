@@ -3,12 +3,11 @@ package verify
 import (
 	"cmp"
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/txsvc/txsvc/internal/util/pause"
 )

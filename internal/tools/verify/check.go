@@ -2,10 +2,9 @@ package verify
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"fmt"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // checker compares answers, rows and visible messages. First it gets all rows

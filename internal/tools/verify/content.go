@@ -2,11 +2,10 @@ package verify
 
 import (
 	"encoding/binary"
+	"encoding/json/jsontext"
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Indexes into content.texts, in the order of textNames.

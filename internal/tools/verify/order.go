@@ -191,8 +191,8 @@ func (c *checker) findInversionsByAnswers(positions []position, inverted map[uin
 	earliest := uint32(math.MaxUint32)
 	holder := uint32(0)
 
-	for i := len(positions) - 1; i >= 0; i-- {
-		n := positions[i].n
+	for _, position := range slices.Backward(positions) {
+		n := position.n
 		f := c.journal.facts.at(n)
 
 		_, isReported := inverted[n]

@@ -3,9 +3,8 @@ package fingerprint
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json/jsontext"
 	"slices"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // canonical writes each JSON value in exactly one way: no white space, the

@@ -7,8 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/fingerprint"
@@ -150,11 +149,7 @@ func (r *submission) asSent() txn.Request {
 // hangs up before anything was sent, one of the followers takes over.
 func (s *Service) submitOnce(ctx context.Context, r *submission) (*txn.Transaction, error) {
 	if r.Request.ID == "" {
-		id, err := uuid.NewV7()
-		if err != nil {
-			return nil, &txn.Error{Code: txn.CodeInternal, Detail: "no id could be generated", Cause: err}
-		}
-		r.Request.ID = txn.FullID(r.Request.Tenant, id.String())
+		r.Request.ID = txn.FullID(r.Request.Tenant, uuid.NewV7().String())
 		return s.attempt(ctx, r)
 	}
 

@@ -2,11 +2,10 @@ package further
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/txsvc/txsvc/internal/util/jsonpointer"
 )

@@ -503,8 +503,8 @@ func (g *Gate) uncountStuck(now time.Time) {
 	}
 	g.lastStuckCheck = now
 
-	for i := len(g.counted) - 1; i >= 0; i-- { // backwards, because uncount moves the last pass into the gap
-		if p := g.counted[i]; now.Sub(p.begin) > p.class.stuckAfter() {
+	for _, p := range slices.Backward(g.counted) { // backwards, because uncount moves the last pass into the gap
+		if now.Sub(p.begin) > p.class.stuckAfter() {
 			p.excluded = true
 			g.uncount(p)
 		}

@@ -2,13 +2,13 @@ package payload_test
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
 	"runtime"
 	"strings"
 	"testing"
 	"testing/fstest"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/internal/txn"

@@ -4,12 +4,11 @@ package jsonpointer
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"strconv"
 	"strings"
 	"sync"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Pointer is a JSON Pointer to a value below the root of a document.

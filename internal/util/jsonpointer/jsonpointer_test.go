@@ -2,10 +2,9 @@ package jsonpointer
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"reflect"
 	"testing"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 func TestParsePointer(t *testing.T) {

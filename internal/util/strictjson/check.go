@@ -2,10 +2,9 @@ package strictjson
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"fmt"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Limits of a JSON value, because its consumers and PostgreSQL have limits,

@@ -10,9 +10,8 @@ package strictjson
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"sync"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Reader reads one JSON value from memory. All errors of its methods are

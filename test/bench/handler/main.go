@@ -15,8 +15,8 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -114,7 +114,7 @@ func plain(pool *pgxpool.Pool) http.HandlerFunc {
 			return
 		}
 
-		id := uuid.Must(uuid.NewV7()).String()
+		id := uuid.NewV7().String()
 		batch := &pgx.Batch{}
 		batch.Queue(`begin`)
 		batch.Queue(insertTx, id, in.ShardKey, []byte(in.Payload))
@@ -153,10 +153,7 @@ func insertOrder(r *http.Request, pool *pgxpool.Pool) ([]byte, error) {
 		return nil, err
 	}
 
-	id, err := uuid.NewV7()
-	if err != nil {
-		return nil, err
-	}
+	id := uuid.NewV7()
 	plan, err := orders.Handler{}.Plan(txsvc.Input{ID: id.String(), ShardKey: in.ShardKey, Payload: in.Payload})
 	if err != nil {
 		return nil, err

@@ -15,8 +15,8 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/riverqueue/river"
@@ -96,7 +96,7 @@ func post(pool *pgxpool.Pool, client *river.Client[pgx.Tx]) http.HandlerFunc {
 			return
 		}
 
-		args := noteArgs{ID: uuid.Must(uuid.NewV7()).String()}
+		args := noteArgs{ID: uuid.NewV7().String()}
 		if err := json.Unmarshal(body, &args); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return

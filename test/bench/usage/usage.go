@@ -97,7 +97,7 @@ func children(pid int) (list []int, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("reading the children of a process: %w", err)
 		}
-		for _, field := range strings.Fields(string(text)) {
+		for field := range strings.FieldsSeq(string(text)) {
 			child, err := strconv.Atoi(field)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", file, err)

@@ -5,8 +5,8 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/test/harness/e2e"
@@ -69,7 +69,7 @@ func TestPublishersOfOneDatabase(t *testing.T) {
 }
 
 func testGrants(t *testing.T, admin string) {
-	name := strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
+	name := strings.ReplaceAll(uuid.New().String(), "-", "")[:12]
 	owner := "Owner-" + name
 	service := "service_" + name
 	publisher := "publisher_" + name
@@ -193,7 +193,7 @@ func TestGrantsRefuseRolesOfAnotherDatabase(t *testing.T) {
 	t.Parallel()
 	production, staging := stacktest.NewDatabase(t), stacktest.NewDatabase(t)
 
-	suffix := strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
+	suffix := strings.ReplaceAll(uuid.New().String(), "-", "")[:12]
 	grants := func(database, flags string) (string, error) {
 		args := strings.Fields("migrate grants " + strings.ReplaceAll(flags, "#", suffix))
 		return servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + database}, args...)

@@ -126,7 +126,7 @@ func TestIdempotentAfterReload(t *testing.T) {
 			request{"POST /v1/" + kind, bodyWithID("earlier-"+kind, "")},
 			request{"POST /v1/transactions", bodyWithID("named-"+kind, `, "kind": "`+kind+`"`)})
 	}
-	for _, kind := range strings.Fields("schema rejected renamed removed moved left options further limit external") {
+	for kind := range strings.FieldsSeq("schema rejected renamed removed moved left options further limit external") {
 		requests = append(requests, request{"POST /v1/" + kind, bodyWithID(kind, "")})
 	}
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/migrations"
@@ -39,7 +39,7 @@ func NewRole(t *testing.T, database, attributes string) string {
 		t.Fatal(err)
 	}
 
-	name := "role_" + strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
+	name := "role_" + strings.ReplaceAll(uuid.New().String(), "-", "")[:12]
 	ExecIn(t, database, `create role `+name+` login password 'secret' `+attributes+
 		`; alter database `+u.Path[1:]+` owner to `+name)
 

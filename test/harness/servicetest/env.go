@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
@@ -86,7 +86,7 @@ func NewEnvOn(t *testing.T, databaseURL string, nameservers []string) *Env {
 
 	invariants.CheckAfter(t, databaseURL)
 
-	name := "t" + strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
+	name := "t" + strings.ReplaceAll(uuid.New().String(), "-", "")[:12]
 	e := &Env{
 		T:           t,
 		DatabaseURL: databaseURL,

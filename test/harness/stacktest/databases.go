@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/migrations"
@@ -103,7 +103,7 @@ func dropMigrated() {
 	}
 }
 
-func newName(prefix string) string { return prefix + strings.ReplaceAll(uuid.NewString(), "-", "") }
+func newName(prefix string) string { return prefix + strings.ReplaceAll(uuid.New().String(), "-", "") }
 
 func newDatabase(tb testing.TB, template string, settings ...string) string {
 	tb.Helper()

@@ -64,8 +64,8 @@ func TestLeftOutMethodsPanic(t *testing.T) {
 
 func methodsOf[T any]() (names []string) {
 	typ := reflect.TypeFor[T]()
-	for i := range typ.NumMethod() {
-		names = append(names, typ.Method(i).Name)
+	for method := range typ.Methods() {
+		names = append(names, method.Name)
 	}
 
 	return names
