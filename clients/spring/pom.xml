@@ -20,7 +20,10 @@
   </licenses>
 
   <properties>
-    <!-- The jar also runs on Spring 5.3 and 7. The project in apps checks that. -->
+    <!--
+      One jar serves Spring Boot 2.7 to 4.2, from Java 8 on, so it is compiled against the Boot in
+      the middle. The project in apps checks both ends.
+    -->
     <java.version>8</java.version>
   </properties>
 
@@ -59,7 +62,7 @@
     <dependency>
       <groupId>org.apache.rocketmq</groupId>
       <artifactId>rocketmq-client-java</artifactId>
-      <version>5.0.7</version>
+      <version>5.2.2</version>
       <optional>true</optional>
     </dependency>
     <dependency>
@@ -71,6 +74,26 @@
 
   <build>
     <plugins>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireJavaVersion>
+                  <version>25</version>
+                </requireJavaVersion>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
       <plugin>
         <artifactId>maven-antrun-plugin</artifactId>
         <executions>
@@ -119,7 +142,7 @@
           <dependency>
             <groupId>com.puppycrawl.tools</groupId>
             <artifactId>checkstyle</artifactId>
-            <version>10.26.1</version>
+            <version>14.6.0</version>
           </dependency>
         </dependencies>
       </plugin>

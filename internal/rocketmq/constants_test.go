@@ -59,7 +59,7 @@ func copyJars(t *testing.T, artifact string, versions []string) string {
 	pom := `<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion>
 <groupId>txsvc</groupId><artifactId>constants</artifactId><version>1</version><packaging>pom</packaging>
 <build><plugins><plugin>
-<groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.8.1</version>
+<groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version>
 <configuration><artifactItems>` + items.String() +
 		`</artifactItems></configuration></plugin></plugins></build></project>`
 

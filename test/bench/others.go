@@ -14,8 +14,8 @@ import (
 // Versions of the libraries that the contender in Java uses. RocketMQ's client
 // has the broker's version.
 const (
-	undertowVersion = "2.3.27.Final"
-	jdbcVersion     = "42.7.14"
+	undertowVersion = "2.4.4.Final"
+	jdbcVersion     = "42.7.15"
 	hikariVersion   = "7.1.0"
 )
 

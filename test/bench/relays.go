@@ -14,7 +14,7 @@ import (
 )
 
 // debeziumVersion is that of the engine, of the connector and of the event router.
-const debeziumVersion = "3.7.1.Final"
+const debeziumVersion = "3.8.0.Final"
 
 // outboxEvents creates the table that Debezium reads.
 const outboxEvents = `CREATE TABLE bench.outboxevent (id uuid PRIMARY KEY DEFAULT gen_random_uuid(),

@@ -67,7 +67,7 @@
     <profile>
       <id>boot4</id>
       <properties>
-        <boot.version>4.1.3</boot.version>
+        <boot.version>4.2.1</boot.version>
         <boot.tests>app/boot4/*.java</boot.tests>
       </properties>
       <dependencies>
@@ -159,7 +159,7 @@
         <boot.tests>proxies/*.java</boot.tests>
         <client.tests>proxies/*.java</client.tests>
         <common.tests>proxies/*.java</common.tests>
-        <shardingsphere.version>5.5.2</shardingsphere.version>
+        <shardingsphere.version>5.5.3</shardingsphere.version>
       </properties>
       <dependencies>
         <dependency>
@@ -170,7 +170,7 @@
         <dependency>
           <groupId>org.apache.seata</groupId>
           <artifactId>seata-all</artifactId>
-          <version>2.5.0</version>
+          <version>2.7.0</version>
           <exclusions>
             <!-- ShardingSphere needs a newer version. -->
             <exclusion>
@@ -197,11 +197,11 @@
     <plugins>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.14.1</version>
+        <version>3.16.0</version>
         <configuration>
           <release>8</release>
           <testIncludes>
@@ -217,7 +217,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.6</version>
+        <version>3.7.0</version>
       </plugin>
     </plugins>
   </build>

@@ -3,7 +3,7 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>3.5.16</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
 
@@ -11,6 +11,10 @@
   <artifactId>first</artifactId>
   <version>1</version>
   <description>Publishes one message. TestInstallSpring in test/e2e/releases installs the library, and runs it.</description>
+
+  <properties>
+    <java.version>25</java.version>
+  </properties>
 
   <dependencies>
     <dependency>

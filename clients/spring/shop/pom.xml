@@ -3,7 +3,7 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>3.5.16</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
 
@@ -11,6 +11,10 @@
   <artifactId>shop</artifactId>
   <version>1</version>
   <description>Tests the installed library. TestSpring in test/e2e/manual starts its servers.</description>
+
+  <properties>
+    <java.version>25</java.version>
+  </properties>
 
   <dependencies>
     <dependency>
@@ -29,7 +33,7 @@
     <dependency>
       <groupId>org.mybatis.spring.boot</groupId>
       <artifactId>mybatis-spring-boot-starter</artifactId>
-      <version>3.0.5</version>
+      <version>4.1.0</version>
     </dependency>
     <dependency>
       <groupId>io.micrometer</groupId>
@@ -38,7 +42,7 @@
     <dependency>
       <groupId>com.alibaba</groupId>
       <artifactId>druid</artifactId>
-      <version>1.2.23</version>
+      <version>1.2.28</version>
     </dependency>
     <!-- The tests use only its conversion of messages. -->
     <dependency>
@@ -54,7 +58,7 @@
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-starter-test</artifactId>
+      <artifactId>spring-boot-starter-data-jpa-test</artifactId>
     </dependency>
   </dependencies>
 

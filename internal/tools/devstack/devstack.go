@@ -2,7 +2,7 @@
 // one or more brokers) as child processes, for `txsvc dev` and for tests.
 //
 // Maven downloads both into a cache directory, so only the first start needs
-// Maven and the network. RocketMQ needs Java 17 or newer.
+// Maven and the network. RocketMQ needs Java 25 or newer.
 //
 // # Directories
 //

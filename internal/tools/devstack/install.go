@@ -19,7 +19,7 @@ const (
 
 	// copyGoal pins the version of the Maven plugin, because the default
 	// depends on the version of Maven.
-	copyGoal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+	copyGoal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 )
 
 // installation has the paths of the binaries.

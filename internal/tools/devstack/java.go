@@ -12,13 +12,13 @@ import (
 	"strings"
 )
 
-const minJavaVersion = 17
+const minJavaVersion = 25
 
 // Installation hints for the errors about missing tools. Each must fit into a
 // one-line error.
 const (
-	javaInstallHint = "install openjdk-17-jre-headless (Debian, Ubuntu), java-17-openjdk-headless (Fedora), " +
-		"openjdk@17 (Homebrew) or newer, and have java in PATH or JAVA_HOME set"
+	javaInstallHint = "install openjdk-25-jre-headless (Debian, Ubuntu), java-25-openjdk-headless (Fedora), " +
+		"openjdk@25 (Homebrew) or newer, and have java in PATH or JAVA_HOME set"
 	mavenInstallHint = "install maven (Debian, Ubuntu, Fedora, Homebrew), and have mvn in PATH"
 )
 

@@ -33,11 +33,11 @@ func TestMissingTools(t *testing.T) {
 		want    string
 		install string
 	}{
-		"no Java":            {"", "needs Java 17 or newer, and there is none", javaInstallHint},
-		"old Java":           {`echo 'openjdk version "11.0.2"' >&2`, "is Java 11", javaInstallHint},
+		"no Java":            {"", "needs Java 25 or newer, and there is none", javaInstallHint},
+		"old Java":           {`echo 'openjdk version "21.0.1"' >&2`, "is Java 21", javaInstallHint},
 		"macOS without Java": {`echo 'Unable to locate a Java Runtime.' >&2; exit 1`, "does not run", javaInstallHint},
 		"Java, but no Maven": {
-			`echo 'openjdk version "21.0.1"' >&2`, "needs Maven, and there is none", mavenInstallHint,
+			`echo 'openjdk version "25.0.3"' >&2`, "needs Maven, and there is none", mavenInstallHint,
 		},
 	}
 

@@ -18,7 +18,7 @@ import (
 // temporary files: the JVMs are often killed, and RocksDB alone then leaves 13
 // MB. TLS is off, because creating a key pair takes half of a name server's
 // start and a third of a broker's. Versions before 5.3 use reflection to access
-// java.nio, which Java 17 allows only with these options.
+// java.nio, which Java allows only with these options.
 func javaCommandLine(java, classpath, home string, options []string, main ...string) []string {
 	args := []string{
 		java, "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Dtls.server.mode=disabled",

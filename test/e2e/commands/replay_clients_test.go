@@ -182,7 +182,7 @@ func startPoisoned(t *testing.T, o devstack.Options, settings map[string]string)
 		deliveries: make(map[string]int),
 	}
 
-	const grpcVersion = "5.0.7"
+	const grpcVersion = "5.2.2"
 	grpc, err := devstack.Classpath(t.Context(), "rocketmq-client-java-"+grpcVersion, func(string) {},
 		devstack.Artifact{Group: "org.apache.rocketmq", Name: "rocketmq-client-java", Version: grpcVersion})
 	p.must(err)

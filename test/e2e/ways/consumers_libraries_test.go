@@ -216,7 +216,7 @@ func consume(e *servicetest.Env, t *testing.T, cmd *exec.Cmd, subscriptions []su
 		t.Fatal(err)
 	}
 	if err := cmd.Start(); err != nil {
-		t.Fatalf("running the consumers (Java 17 or later is needed): %v", err)
+		t.Fatalf("running the consumers (Java 25 or later is needed): %v", err)
 	}
 
 	t.Cleanup(func() {

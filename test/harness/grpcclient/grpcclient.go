@@ -24,7 +24,7 @@ import (
 //go:embed Clients.java
 var source []byte
 
-const version = "5.0.7"
+const version = "5.2.2"
 
 // Message is one delivery to a consumer.
 type Message struct {

@@ -134,6 +134,7 @@ class OnceTest {
   }
 
   @Test
+  @SuppressWarnings("removal") // RocketMQ's starter converts with Jackson 2
   void findsTheApplicationsBeans() {
     RocketMQMessageConverter converter = new RocketMQMessageConverter();
     CompositeMessageConverter all = (CompositeMessageConverter) converter.getMessageConverter();
