@@ -1,4 +1,4 @@
-// JSON with integers of any size. Node.js 20 has no JSON.rawJSON, so they pass JSON.parse and JSON.stringify as marked strings.
+// JSON with integers of any size.
 import type { Middleware } from "openapi-fetch";
 
 type Wide<T> = T extends number ? (number extends T ? number | bigint : T) : T extends object ? { [K in keyof T]: Wide<T[K]> } : T;
@@ -6,23 +6,23 @@ type Wide<T> = T extends number ? (number extends T ? number | bigint : T) : T e
 /** The types of the API, where each number in the payload of a kind may also be a bigint. */
 export type WithBigints<T> = T extends object ? { [K in keyof T]: K extends "payload" ? Wide<T[K]> : WithBigints<T[K]> } : T;
 
-/** Returns a prefix that no string of a user has. */
-const newMark = (): string => `bigint-${crypto.getRandomValues(new Uint32Array(4)).join("-")}:`;
-
-const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+/** JSON with access to the text of values, which TypeScript's library does not declare. */
+interface SourceJSON {
+  rawJSON(text: string): unknown;
+  parse(text: string, reviver: (key: string, value: unknown, context: { source: string }) => unknown): unknown;
+}
+const sourceJSON = JSON as unknown as SourceJSON;
 
 /** Like JSON.stringify, but writes a bigint as a number with all its digits. */
 export function stringify(value: unknown): string {
-  const mark = newMark();
-  const text = JSON.stringify(value, (_, member: unknown) => (typeof member === "bigint" ? mark + member.toString() : member));
-  return text?.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1");
+  return JSON.stringify(value, (_, member: unknown) => (typeof member === "bigint" ? sourceJSON.rawJSON(member.toString()) : member));
 }
 
 /** Like JSON.parse, but returns a bigint for each integer beyond Number.MAX_SAFE_INTEGER. */
 export function parse(text: string): unknown {
-  const mark = newMark();
-  const marked = text.replace(stringOrNumber, (token) => (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${mark}${token}"` : token));
-  return JSON.parse(marked, (_, member: unknown) => (typeof member === "string" && member.startsWith(mark) ? BigInt(member.slice(mark.length)) : member));
+  return sourceJSON.parse(text, (_, member, { source }) =>
+    typeof member === "number" && !Number.isSafeInteger(member) && /^-?\d+$/.test(source) ? BigInt(source) : member,
+  );
 }
 
 /** Makes openapi-fetch read answers with parse. It has no option for that, but it calls json() of an answer that has a Content-Length. */
