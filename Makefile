@@ -1,6 +1,6 @@
 # Commands for CI and for people. `make help` lists them.
 SHELL := /bin/bash
-GOLANGCI_VERSION := v2.15.0
+GOLANGCI_VERSION := v2.16.0
 GOVULNCHECK_VERSION := latest
 CYCLONEDX_VERSION := v1.10.0
 MODEL ?= -count 20000
@@ -74,7 +74,7 @@ manifests: ## make deploy/kubernetes/txsvc.yaml from the chart; needs Helm
 	cp deploy/prometheus/rules.yml deploy/helm/txsvc/files/rules.yml
 	helm template txsvc deploy/helm/txsvc --values deploy/kubernetes/values.yaml >deploy/kubernetes/txsvc.yaml
 
-clients: ## generate the clients for TypeScript and Python from openapi.yaml; needs Node.js 20 and Python 3
+clients: ## generate the clients for TypeScript and Python from openapi.yaml; needs Node.js 26 and Python 3.15
 	cd clients/typescript && npm ci && npm run build
 	cd clients/python && python3 -m venv .venv && .venv/bin/pip install --quiet --requirement requirements.txt && PATH="$$PWD/.venv/bin:$$PATH" ./generate
 

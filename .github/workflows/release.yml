@@ -14,8 +14,8 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false}
-      - uses: actions/setup-go@v7
-        with: {go-version-file: go.mod}
+      - uses: ./.github/actions/languages
+      - uses: actions/setup-python@v6 # of .python-version
       - run: make release-test
   publish:
     needs: [test, install]
@@ -33,8 +33,9 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false}
-      - uses: actions/setup-go@v7
-        with: {go-version-file: go.mod, cache: false} # a release uses nothing that another run has built
+      - uses: ./.github/actions/languages
+        with: {cache: false} # a release uses nothing that another run has built
+      - uses: actions/setup-python@v6 # of .python-version
       - name: name the publisher
         run: |
           echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV" # registries accept only lower case

@@ -19,11 +19,12 @@ jobs:
       matrix:
         stages: [lint generated, test]
     # .ci/run works as root. The init process reaps the servers that tests kill.
-    container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
+    container: {image: "python:3.15-bookworm", options: --init --shm-size=2g}
     steps:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits
       - run: git config --global --add safe.directory '*'
+      - uses: ./.github/actions/languages
       - run: .ci/run ${{ matrix.stages }}
   full:
     if: github.event_name == 'push'
@@ -33,11 +34,12 @@ jobs:
       fail-fast: false
       matrix:
         stages: [e2e, packages tools, counts faults]
-    container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
+    container: {image: "python:3.15-bookworm", options: --init --shm-size=2g}
     steps:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false}
       - run: git config --global --add safe.directory '*'
+      - uses: ./.github/actions/languages
       - run: .ci/run ${{ matrix.stages }}
   # This job needs the runner's Docker, so it runs in no container.
   compose:

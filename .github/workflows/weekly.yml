@@ -23,8 +23,8 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits
-      - uses: actions/setup-go@v7
-        with: {go-version-file: go.mod}
+      - uses: ./.github/actions/languages
+      - uses: actions/setup-python@v6 # of .python-version
       - run: sudo apt-get update && sudo apt-get install --yes libfaketime nftables # or the suite leaves four faults out
       - run: sudo git config --system --add safe.directory '*'
-      - run: sudo env "PATH=$PATH" make ${{ matrix.make }}
+      - run: sudo env "PATH=$PATH" "JAVA_HOME=$JAVA_HOME" make ${{ matrix.make }}

@@ -11,9 +11,9 @@ import (
 
 // TestPullRequestsAreTested: a pull request waits for lint, generated code and
 // `make test`, and a push to main runs the other stages of .ci/run too. All run
-// with the Go of go.mod and without the right to write.
+// with the project's languages and without the right to write.
 func TestPullRequestsAreTested(t *testing.T) {
-	type step struct{ Run string }
+	type step struct{ Run, Uses string }
 	var workflow struct {
 		On          map[string]any
 		Permissions map[string]string
@@ -53,18 +53,21 @@ func TestPullRequestsAreTested(t *testing.T) {
 		t.Errorf("got the stages %s on main, want %s", got, all)
 	}
 
-	version := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindSubmatch(readFile(t, "go.mod"))[1]
+	python := strings.TrimSpace(string(readFile(t, ".python-version")))
 	for _, name := range []string{"test", "full"} {
 		job := workflow.Jobs[name]
-		if !slices.Contains(job.Steps, step{".ci/run ${{ matrix.stages }}"}) {
+		if !slices.Contains(job.Steps, step{Run: ".ci/run ${{ matrix.stages }}"}) {
 			t.Errorf("job %s: got the steps %v, want .ci/run", name, job.Steps)
 		}
-		if want := "golang:" + string(version) + "-"; !strings.HasPrefix(job.Container.Image, want) {
+		if want := (step{Uses: "./.github/actions/languages"}); !slices.Contains(job.Steps, want) {
+			t.Errorf("job %s: got the steps %v, want %v among them", name, job.Steps, want)
+		}
+		if want := "python:" + python + "-"; !strings.HasPrefix(job.Container.Image, want) {
 			t.Errorf("job %s: got the image %s, want %s…", name, job.Container.Image, want)
 		}
 	}
 
-	if steps := workflow.Jobs["compose"].Steps; !slices.Contains(steps, step{".ci/compose"}) {
+	if steps := workflow.Jobs["compose"].Steps; !slices.Contains(steps, step{Run: ".ci/compose"}) {
 		t.Errorf("got the steps %v in the job compose, want .ci/compose", steps)
 	}
 
