@@ -1,20 +1,14 @@
 package sessions_test
 
 import (
-	"bytes"
 	"errors"
-	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/test/harness/ca"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
-	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 var unusualDefaults = pgtest.SetDefault(`timezone = 'Asia/Shanghai'`) + pgtest.SetDefault(`datestyle = 'German'`) +
@@ -63,53 +57,5 @@ func assertDefaults(t *testing.T, through func(string) string, wantEpoch string)
 	if !slices.Equal(got, []string{"read committed"}) || matches != 1 {
 		t.Errorf("the service's own statements: got the levels %q and %d matches, want only read committed",
 			got, matches)
-	}
-}
-
-// New connections use the present contents of the password file and the
-// certificates.
-func TestRenewedCredentials(t *testing.T) {
-	t.Parallel()
-	u, err := url.Parse(stacktest.NewDatabase(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	password, _ := u.User.Password()
-	u.User = url.User(u.User.Username())
-
-	dir := t.TempDir()
-	write := func(name string, text []byte) string {
-		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return filepath.Join(dir, name)
-	}
-	install := func(password string) (*ca.Authority, ca.Pair) {
-		authority := ca.New(t)
-		pair := authority.Issue(t, "client")
-		u.RawQuery = url.Values{
-			"sslmode":     {"prefer"},
-			"passfile":    {write("pgpass", []byte("*:*:*:*:"+password))},
-			"sslrootcert": {write("root", authority.PEM)},
-			"sslcert":     {write("cert", pair.Cert)},
-			"sslkey":      {write("key", pair.Key)},
-		}.Encode()
-		return authority, pair
-	}
-
-	install("expired")
-	pool := pgtest.NewPool(t, u.String())
-	authority, pair := install(password)
-
-	conn, err := pool.Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Release()
-
-	used := conn.Conn().Config()
-	sameCert := bytes.Equal(used.TLSConfig.Certificates[0].Certificate[0], pair.Certificate(t).Certificate[0])
-	if used.Password != password || !sameCert || !used.TLSConfig.RootCAs.Equal(authority.Pool()) {
-		t.Error("the connection has old credentials")
 	}
 }

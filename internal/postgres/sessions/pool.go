@@ -48,19 +48,6 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	}, nil
 }
 
-// renewCredentials reads the password file and the certificates again. It keeps
-// the first ones if it cannot, because a renewal may be replacing the files.
-func renewCredentials(url string, config *pgx.ConnConfig) {
-	renewed, err := pgurl.Parse(url)
-	if err != nil {
-		return
-	}
-
-	config.Password = renewed.ConnConfig.Password
-	config.TLSConfig = renewed.ConnConfig.TLSConfig
-	config.Fallbacks = renewed.ConnConfig.Fallbacks
-}
-
 // Dial opens a connection outside the pool, with the pool's settings.
 func Dial(ctx context.Context, pool *Pool) (*pgx.Conn, error) {
 	config := pool.Config()
