@@ -23,7 +23,7 @@ func decisions(t *testing.T) (h *harness, asked func() []string) {
 	var calls []string
 	h.transactions.decide = func(who txn.Author, wait bool, d txn.DecisionRequest) txn.DecisionAnswer {
 		calls = append(calls, fmt.Sprintf("%s %s %s wait=%t result=%s payload=%s",
-			who.By, d.Decision, d.ID, wait, d.Result, d.Payload))
+			who.By, d.Decision, d.ID, wait, string(d.Result), string(d.Payload)))
 
 		switch d.ID {
 		case "nobody":

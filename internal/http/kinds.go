@@ -65,7 +65,7 @@ func encodeKinds(kinds []*txn.Kind, retention time.Duration) ([]byte, error) {
 		}
 
 		if k.Schema != nil {
-			item.Schema = jsontext.Value(k.Schema.Document())
+			item.Schema = k.Schema.Document()
 		}
 		if k.OnlyOwnKeys {
 			item.IDInKeys = new(false)

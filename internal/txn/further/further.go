@@ -173,7 +173,7 @@ func (m *maker) rule(r *rule) {
 		}
 
 		end := int(elements.InputOffset()) // the item is a part of the list, so it needs no memory of its own
-		m.item = json.RawMessage(list[end-len(item) : end])
+		m.item = list[end-len(item) : end]
 		m.itemPointer = m.pointer(r.each) + "/" + strconv.Itoa(i)
 		m.message(r)
 	}

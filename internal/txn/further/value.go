@@ -93,7 +93,7 @@ func (d *documents) find(v *Value) jsontext.Value {
 
 	switch {
 	case v.pointer == nil:
-		return jsontext.Value(document)
+		return document
 	case v.root == rootItem:
 		found, _ := v.pointer.Find(document) // no error is possible, because the JSON is valid
 		return found

@@ -20,6 +20,11 @@ func CheckRequest(in *openapi3filter.RequestValidationInput, body []byte) error 
 	}
 	isJSON := media != nil && media.Schema != nil && len(body) > 0
 
+	// The service takes an empty body for none, whatever its Content-Type says.
+	if len(body) == 0 {
+		in.Request.Header.Del("Content-Type")
+	}
+
 	in.Request.Body = io.NopCloser(bytes.NewReader(body))
 	in.Options = &openapi3filter.Options{
 		MultiError:         true,
