@@ -17,7 +17,8 @@ const released = "../../docs/openapi-released.yaml"
 // breakingChanges returns the changes from the first document to the second one that
 // break clients; empty: none. The service refuses unknown fields, so removing a
 // field from a request breaks clients. oasdiff by itself only warns of that, so
-// the file of severity levels turns it into an error.
+// the file of severity levels turns it into an error. The same file lets answers
+// get new fields, as docs/api.md says.
 func breakingChanges(t *testing.T, before, after string) string {
 	t.Helper()
 

@@ -198,11 +198,11 @@ func TestParticipants(t *testing.T) {
 	for language, command := range map[string]func(t *testing.T) []string{
 		"go": func(*testing.T) []string { return []string{binary} },
 		"java": func(t *testing.T) []string {
-			classes, err := devstack.Classpath(t.Context(), "participant-42.7.14-3.5.6-2.0.60",
+			classes, err := devstack.Classpath(t.Context(), "participant-42.7.15-4.0.0-2.0.67",
 				func(step string) { t.Log(step) },
-				devstack.Artifact{Group: "org.postgresql", Name: "postgresql", Version: "42.7.14"},
-				devstack.Artifact{Group: "org.mariadb.jdbc", Name: "mariadb-java-client", Version: "3.5.6"},
-				devstack.Artifact{Group: "com.alibaba.fastjson2", Name: "fastjson2", Version: "2.0.60"})
+				devstack.Artifact{Group: "org.postgresql", Name: "postgresql", Version: "42.7.15"},
+				devstack.Artifact{Group: "org.mariadb.jdbc", Name: "mariadb-java-client", Version: "4.0.0"},
+				devstack.Artifact{Group: "com.alibaba.fastjson2", Name: "fastjson2", Version: "2.0.67"})
 			if err != nil {
 				t.Fatal(err)
 			}

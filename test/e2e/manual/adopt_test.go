@@ -59,8 +59,8 @@ func TestAdopt(t *testing.T) {
 	}
 
 	execute(file("tables.sql"))
-	jackson, err := devstack.Classpath(t.Context(), "jackson-2.19.2", func(step string) { t.Log(step) },
-		devstack.Artifact{Group: "com.fasterxml.jackson.core", Name: "jackson-databind", Version: "2.19.2"})
+	jackson, err := devstack.Classpath(t.Context(), "jackson-2.23.1", func(step string) { t.Log(step) },
+		devstack.Artifact{Group: "com.fasterxml.jackson.core", Name: "jackson-databind", Version: "2.23.1"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -126,7 +126,7 @@ func TestAdoptTriggers(t *testing.T) {
 	e.Exec(named(`SELECT txsvc.grant_publish('OWNER', topics => array['orders'])`))
 
 	hibernate, err := devstack.Classpath(t.Context(), "hibernate-6.6.13", func(step string) { t.Log(step) },
-		devstack.Artifact{Group: "org.hibernate.orm", Name: "hibernate-core", Version: "6.6.13.Final"})
+		devstack.Artifact{Group: "org.hibernate.orm", Name: "hibernate-core", Version: "7.4.18.Final"})
 	if err != nil {
 		t.Fatal(err)
 	}

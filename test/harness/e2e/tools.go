@@ -24,10 +24,10 @@ func JDBC(t *testing.T, database string) (driver, databaseURL string) {
 	t.Helper()
 	stacktest.SkipIfShort(t)
 
-	driver, err := devstack.Classpath(t.Context(), "jdbc-42.7.14", func(step string) { t.Log(step) }, devstack.Artifact{
+	driver, err := devstack.Classpath(t.Context(), "jdbc-42.7.15", func(step string) { t.Log(step) }, devstack.Artifact{
 		Group:   "org.postgresql",
 		Name:    "postgresql",
-		Version: "42.7.14",
+		Version: "42.7.15",
 	})
 	if err != nil {
 		t.Fatal(err)
