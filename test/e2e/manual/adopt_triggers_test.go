@@ -125,7 +125,7 @@ func TestAdoptTriggers(t *testing.T) {
 	own(`SELECT FROM unpublished WHERE reason LIKE '%OWNER may not publish to the topic%'`, "SELECT 3")
 	e.Exec(named(`SELECT txsvc.grant_publish('OWNER', topics => array['orders'])`))
 
-	hibernate, err := devstack.Classpath(t.Context(), "hibernate-6.6.13", func(step string) { t.Log(step) },
+	hibernate, err := devstack.Classpath(t.Context(), "hibernate-7.4.18", func(step string) { t.Log(step) },
 		devstack.Artifact{Group: "org.hibernate.orm", Name: "hibernate-core", Version: "7.4.18.Final"})
 	if err != nil {
 		t.Fatal(err)
