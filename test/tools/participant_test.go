@@ -103,7 +103,7 @@ func newMariaDB(t *testing.T) participantDB {
 	address := mariadb.Start(t)
 	return openParticipantDB(t, "mysql", "root@tcp("+address+")/shop", participantDB{
 		goURL:   "mysql://root@tcp(" + address + ")/shop",
-		javaURL: "jdbc:mariadb://" + address + "/shop?user=root",
+		javaURL: "jdbc:mariadb://" + address + "/shop?user=root&sslMode=disable",
 	})
 }
 
