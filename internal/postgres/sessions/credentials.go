@@ -21,6 +21,7 @@ func renewCredentials(url string, config *pgx.ConnConfig) {
 	// pgx reads the client's certificate itself, but sends none for a tls.Config
 	// that was replaced.
 	used, fresh := tlsConfigs(config), tlsConfigs(renewed.ConnConfig)
+	//nolint:gosec // the values are those of pgx for the sslmode, and it resumes no TLS sessions
 	for i := range min(len(used), len(fresh)) {
 		used[i].RootCAs = fresh[i].RootCAs
 		used[i].ServerName = fresh[i].ServerName
