@@ -168,6 +168,42 @@
           <version>${shardingsphere.version}</version>
         </dependency>
         <dependency>
+          <groupId>org.apache.shardingsphere</groupId>
+          <artifactId>shardingsphere-infra-url-absolutepath</artifactId>
+          <version>${shardingsphere.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.shardingsphere</groupId>
+          <artifactId>shardingsphere-infra-data-source-pool-hikari</artifactId>
+          <version>${shardingsphere.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.shardingsphere</groupId>
+          <artifactId>shardingsphere-standalone-mode-repository-memory</artifactId>
+          <version>${shardingsphere.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.shardingsphere</groupId>
+          <artifactId>shardingsphere-authority-simple</artifactId>
+          <version>${shardingsphere.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.shardingsphere</groupId>
+          <artifactId>shardingsphere-jdbc-dialect-postgresql</artifactId>
+          <version>${shardingsphere.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.shardingsphere</groupId>
+          <artifactId>shardingsphere-readwrite-splitting-core</artifactId>
+          <version>${shardingsphere.version}</version>
+        </dependency>
+        <!-- ShardingSphere needs a newer version than Spring Boot 3 has. -->
+        <dependency>
+          <groupId>org.apache.commons</groupId>
+          <artifactId>commons-lang3</artifactId>
+          <version>3.22.0</version>
+        </dependency>
+        <dependency>
           <groupId>org.apache.seata</groupId>
           <artifactId>seata-all</artifactId>
           <version>2.7.0</version>
