@@ -75,8 +75,24 @@ func (c *cutter) checkAim(ctx context.Context, halfOffset int64, markedAt time.T
 	err := c.w.db.QueryRow(ctx, `SELECT count(*) FROM txsvc.current
 		WHERE broker = $1 AND delivery = 'delivered' AND created_at BETWEEN $2 AND now()`,
 		c.name, markedAt).Scan(&delivered)
-	if err == nil && delivered == 0 {
-		return errors.New("the service has delivered nothing to the broker")
+	if err != nil || delivered == 0 {
+		return errors.Join(err, errors.New("the service has delivered nothing to the broker"))
 	}
-	return err
+
+	return c.w.checkNoticeable(ctx, c.name, markedAt)
+}
+
+// checkNoticeable returns an error unless the service behind the proxy could notice
+// that the broker loses its log from this time on. That takes a message of the FIFO
+// topic, because other producers use up the erased offsets of half messages; see
+// docs/managed.md#what-stays-lost. The FIFO topic stands still during a resend.
+func (w *world) checkNoticeable(ctx context.Context, broker string, since time.Time) error {
+	var delivered int
+	err := w.proxiedDB.QueryRow(ctx, `SELECT count(*) FROM txsvc.current
+		WHERE topic = $1 AND broker = $2 AND delivery = 'delivered' AND created_at BETWEEN $3 AND now()`,
+		proxiedTopic, broker, since).Scan(&delivered)
+	if err != nil || delivered == 0 {
+		return errors.Join(err, errors.New("the service behind the proxy has delivered no FIFO message to the broker"))
+	}
+	return nil
 }

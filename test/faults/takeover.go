@@ -49,6 +49,10 @@ type takeover struct {
 func (t takeover) run(ctx context.Context, w *world) (string, error) {
 	detached := context.WithoutCancel(ctx)
 
+	// As in aim, the slave falls behind anyway after settleTimeout.
+	began := time.Now()
+	_ = retry(ctx, settleTimeout, func() error { return w.checkNoticeable(ctx, pairName, began) })
+
 	var master int
 	err := retry(detached, rig.RestartTimeout, func() (err error) {
 		master, err = w.pair.Leader(detached)
