@@ -4,6 +4,7 @@ package localtx_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"syscall"
 	"testing"
@@ -104,7 +105,11 @@ func (c *crashing) restart() {
 	if err := c.server.Start(c.T.Context()); err != nil {
 		c.T.Fatal(err)
 	}
-	await.Success(c.T, pgtest.Patience, func() error { return c.Side.Ping(c.T.Context()) })
+
+	// Each pool remembers for a moment that the server has refused a login.
+	await.Success(c.T, pgtest.Patience, func() error {
+		return errors.Join(c.Side.Ping(c.T.Context()), c.Pool.Ping(c.T.Context()))
+	})
 }
 
 func (c *crashing) has(a *txn.Attempt) bool {

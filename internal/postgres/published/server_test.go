@@ -1,6 +1,7 @@
 package published_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -117,7 +118,9 @@ func (e serverEnv) reconnect() {
 
 	e.Pool.Reset()
 	e.Side.Reset()
-	await.Success(e.T, pgtest.Patience, func() error { return e.Side.Ping(e.T.Context()) })
+	await.Success(e.T, pgtest.Patience, func() error {
+		return errors.Join(e.Side.Ping(e.T.Context()), e.Pool.Ping(e.T.Context()))
+	})
 }
 
 // testPrepareTransaction: a transaction that publishes can be prepared,
