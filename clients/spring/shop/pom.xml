@@ -14,6 +14,8 @@
 
   <properties>
     <java.version>25</java.version>
+    <!-- The default is the order of the file system, which differs between machines. -->
+    <surefire.runOrder>alphabetical</surefire.runOrder>
   </properties>
 
   <dependencies>

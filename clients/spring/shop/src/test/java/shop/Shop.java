@@ -13,10 +13,13 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.spring.annotation.ConsumeMode;
 import org.apache.rocketmq.spring.annotation.RocketMQMessageListener;
 import org.apache.rocketmq.spring.core.RocketMQListener;
+import org.apache.rocketmq.spring.core.RocketMQPushConsumerLifecycleListener;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
 import org.springframework.stereotype.Service;
@@ -34,8 +37,15 @@ class Shop {
   }
 
   /** Remembers the messages of a topic, in the order of each queue. */
-  static class Inbox implements RocketMQListener<MessageExt> {
+  static class Inbox
+      implements RocketMQListener<MessageExt>, RocketMQPushConsumerLifecycleListener {
     private final Queue<MessageExt> messages = new ConcurrentLinkedQueue<>();
+
+    /** By default, a new group skips what arrives while it looks for the ends of its queues. */
+    @Override
+    public void prepareStart(DefaultMQPushConsumer consumer) {
+      consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+    }
 
     @Override
     public void onMessage(MessageExt message) {
