@@ -1,16 +1,19 @@
 package shop;
 
 import io.github.txsvc.spring.TxsvcInbox;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.spring.annotation.ConsumeMode;
 import org.apache.rocketmq.spring.annotation.RocketMQMessageListener;
 import org.apache.rocketmq.spring.core.RocketMQListener;
+import org.apache.rocketmq.spring.core.RocketMQPushConsumerLifecycleListener;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Service;
 
 @Service
 @RocketMQMessageListener(topic = "orders", consumerGroup = Orders.GROUP, consumeMode = ConsumeMode.ORDERLY)
-public class Orders implements RocketMQListener<MessageExt> {
+public class Orders implements RocketMQListener<MessageExt>, RocketMQPushConsumerLifecycleListener {
     static final String GROUP = "shop-spring";
 
     private final TxsvcInbox inbox;
@@ -19,6 +22,12 @@ public class Orders implements RocketMQListener<MessageExt> {
     public Orders(TxsvcInbox inbox, JdbcTemplate db) {
         this.inbox = inbox;
         this.db = db;
+    }
+
+    /** By default, a new group can skip older messages, and those that arrive during its start. */
+    @Override
+    public void prepareStart(DefaultMQPushConsumer consumer) {
+        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
     }
 
     @Override
