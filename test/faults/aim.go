@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/rig"
@@ -71,14 +73,9 @@ func (c *cutter) checkAim(ctx context.Context, halfOffset int64, markedAt time.T
 		halfOffset = page.NextOffset
 	}
 
-	var delivered int
-	err := c.w.db.QueryRow(ctx, `SELECT count(*) FROM txsvc.current
-		WHERE broker = $1 AND delivery = 'delivered' AND created_at BETWEEN $2 AND now()`,
-		c.name, markedAt).Scan(&delivered)
-	if err != nil || delivered == 0 {
-		return errors.Join(err, errors.New("the service has delivered nothing to the broker"))
+	if err := checkDelivered(ctx, c.w.db, "", c.name, markedAt); err != nil {
+		return err
 	}
-
 	return c.w.checkNoticeable(ctx, c.name, markedAt)
 }
 
@@ -87,12 +84,21 @@ func (c *cutter) checkAim(ctx context.Context, halfOffset int64, markedAt time.T
 // topic, because other producers use up the erased offsets of half messages; see
 // docs/managed.md#what-stays-lost. The FIFO topic stands still during a resend.
 func (w *world) checkNoticeable(ctx context.Context, broker string, since time.Time) error {
-	var delivered int
-	err := w.proxiedDB.QueryRow(ctx, `SELECT count(*) FROM txsvc.current
-		WHERE topic = $1 AND broker = $2 AND delivery = 'delivered' AND created_at BETWEEN $3 AND now()`,
-		proxiedTopic, broker, since).Scan(&delivered)
-	if err != nil || delivered == 0 {
-		return errors.Join(err, errors.New("the service behind the proxy has delivered no FIFO message to the broker"))
+	if err := checkDelivered(ctx, w.proxiedDB, proxiedTopic, broker, since); err != nil {
+		return fmt.Errorf("topic %s: %w", proxiedTopic, err)
 	}
 	return nil
+}
+
+// checkDelivered returns an error unless the database's service has delivered a message
+// from after this time to the broker. An empty topic stands for all.
+func checkDelivered(ctx context.Context, db *pgxpool.Pool, topic, broker string, since time.Time) error {
+	var delivered int
+	err := db.QueryRow(ctx, `SELECT count(*) FROM txsvc.current
+		WHERE $1 IN ('', topic) AND broker = $2 AND delivery = 'delivered' AND created_at BETWEEN $3 AND now()`,
+		topic, broker, since).Scan(&delivered)
+	if err == nil && delivered == 0 {
+		return errors.New("the service has delivered nothing to the broker")
+	}
+	return err
 }
