@@ -3,18 +3,25 @@ package localtx_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // A sequence also counts the runs that are rolled back.
 const (
-	runsTable = `CREATE SEQUENCE runs`
+	runsTable = `CREATE SEQUENCE runs;
+		CREATE TABLE numbers (n bigint);
+		CREATE TABLE watched (n bigint);
+		CREATE FUNCTION count_run() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM nextval(''runs''); RETURN NULL; END';
+		CREATE TRIGGER count_run BEFORE INSERT ON watched FOR EACH STATEMENT EXECUTE FUNCTION count_run()`
 	countRun  = `SELECT nextval('runs')`
+	insertRun = `INSERT INTO numbers VALUES (nextval('runs')) RETURNING n`
 	readRuns  = `SELECT last_value FROM runs`
 )
 
@@ -34,6 +41,11 @@ func TestRepeatRunsNothing(t *testing.T) {
 		roundTrips int
 	}{
 		"pipeline":             {pgtest.SQL(t, countRun), false, 1},
+		"insert":               {pgtest.SQL(t, insertRun), false, 1},
+		"insert without rows":  {pgtest.SQL(t, `INSERT INTO numbers VALUES (nextval('runs'))`), false, 1},
+		"unread WITH":          {pgtest.SQL(t, `WITH w AS (INSERT INTO numbers VALUES (nextval('runs'))) SELECT 1`), false, 1},
+		"statement trigger":    {pgtest.SQL(t, `INSERT INTO watched VALUES (1) RETURNING n`), false, 1},
+		"two statements":       {pgtest.SQL(t, countRun+`; SELECT 1`), false, 1},
 		"ordered":              {pgtest.SQL(t, countRun), true, 1},
 		"serializable":         {serializable, false, 1},
 		"ordered serializable": {serializable, true, 4},
@@ -69,6 +81,57 @@ func TestRepeatRunsNothing(t *testing.T) {
 			if got := pgtest.Value[int](e, readRuns); got != 5 {
 				t.Errorf("got %d runs, want 5", got)
 			}
+		})
+	}
+}
+
+// A repeat needs none of the locks of its kind. If it waited for one, it would keep a
+// connection, and hold up the other requests of its batch.
+func TestRepeatWaitsForNoLock(t *testing.T) {
+	t.Parallel()
+
+	const blocksAnother = `SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))`
+	for name, tt := range map[string]struct {
+		ordered bool
+		lock    string
+	}{
+		"table": {false, `LOCK TABLE numbers`},
+		"key":   {true, `SELECT txsvc.lock_key(txsvc.key_lock(topic, shard_key)) FROM txsvc.transactions`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+
+			// Preparing a statement needs its locks too, so one session runs both requests.
+			e := pgtest.New(t, pgtest.WithURL(oneSession), pgtest.WithTables(runsTable),
+				pgtest.WithProgram("count", pgtest.SQL(t, insertRun)))
+			attempt := func() *txn.Attempt {
+				a := unchecked(pgtest.Attempt("count", "old", `{}`))
+				a.Kind.Ordered = tt.ordered
+				return a
+			}
+			e.Commit(attempt())
+
+			holder, err := pgx.ConnectConfig(t.Context(), e.Pool.Config().ConnConfig)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer holder.Close(t.Context())
+			if _, err := holder.Exec(t.Context(), `BEGIN; `+tt.lock); err != nil {
+				t.Fatal(err)
+			}
+
+			answered := make(chan txn.Outcome, 1)
+			go func() { answered <- e.Store.Run(t.Context(), attempt()) }()
+
+			// After a timeout, the repeat would still find its row, so the outcome alone proves nothing.
+			await.True(t, time.Minute, "the repeat's answer", func() bool {
+				var waits bool
+				if err := holder.QueryRow(t.Context(), blocksAnother).Scan(&waits); err != nil || waits {
+					t.Fatalf("got a waiting repeat (%t) or the error %v, want neither", waits, err)
+				}
+				return len(answered) > 0
+			})
+			pgtest.WantKind(t, <-answered, txn.OutcomeTaken)
 		})
 	}
 }
