@@ -25,11 +25,9 @@ const outboxEvents = `CREATE TABLE bench.outboxevent (id uuid PRIMARY KEY DEFAUL
 type relay struct {
 	*contender
 	message      string // SQL that stores one message with the shard key $1
+	backlog      string // SQL that stores $1 messages
 	ready        func(ctx context.Context) error
 	awaitAllSent func(ctx context.Context) error // returns when no message waits
-	// drain stores n messages, and measures how fast the contender sends them.
-	// It may restart p, and returns the running process.
-	drain func(ctx context.Context, p *process, n int, r *published) (*process, error)
 }
 
 func isRelay(name string) bool { return name == "publish" || name == "debezium" }
@@ -63,34 +61,16 @@ func (b *bench) publishRelay() *relay {
 	r.keys = defaultKeys
 
 	r.message = `SELECT txsvc.publish('bench-publish', $1, ` + fmt.Sprintf(messageText, "7", "$1") + `)`
+	r.backlog = publishBacklog
 	r.ready = func(ctx context.Context) error { return b.awaitTrue(ctx, `SELECT EXISTS (SELECT FROM txsvc.topics)`) }
 	r.awaitAllSent = func(ctx context.Context) error {
 		return b.awaitTrue(ctx, `SELECT NOT EXISTS (SELECT FROM txsvc.published)`)
 	}
 
-	r.drain = func(ctx context.Context, p *process, n int, result *published) (*process, error) {
-		p.stop()
-		if err := b.storeBacklog(ctx, publishBacklog, n, 10_000); err != nil {
-			return p, err
-		}
-
-		before, err := b.visible(ctx, r.topic)
-		if err != nil {
-			return p, err
-		}
-
-		if p, err = b.serve(ctx, r.contender); err != nil {
-			return nil, err
-		}
-		return p, b.awaitBacklog(ctx, r, p, before, n, result)
-	}
-
 	return r
 }
 
-// debeziumRelay is Debezium's engine with an outbox table. It is not restarted
-// for a backlog, because its JVM needs a minute to warm up. Instead, one COMMIT
-// releases the whole backlog.
+// debeziumRelay is Debezium's engine with an outbox table.
 func (b *bench) debeziumRelay() *relay {
 	classpath := ""
 	r := &relay{contender: &contender{
@@ -114,6 +94,9 @@ func (b *bench) debeziumRelay() *relay {
 
 	r.message = `INSERT INTO bench.outboxevent (aggregatetype, aggregateid, type, payload) ` +
 		`VALUES ('notes', $1, 'made', ` + fmt.Sprintf(messageText, "7", "$1") + `)`
+	r.backlog = `INSERT INTO bench.outboxevent (aggregatetype, aggregateid, type, payload)
+		SELECT 'notes', ` + backlogKeys + `, 'made', ` + fmt.Sprintf(messageText, "n", backlogKeys) +
+		` FROM generate_series(1, $1::int) AS n`
 	r.ready = func(context.Context) error { return nil }
 
 	r.awaitAllSent = func(ctx context.Context) error {
@@ -130,22 +113,6 @@ func (b *bench) debeziumRelay() *relay {
 		}
 
 		return nil
-	}
-
-	r.drain = func(ctx context.Context, p *process, n int, result *published) (*process, error) {
-		before, err := b.visible(ctx, r.topic)
-		if err != nil {
-			return p, err
-		}
-
-		err = b.storeBacklog(ctx, `INSERT INTO bench.outboxevent (aggregatetype, aggregateid, type, payload)
-			SELECT 'notes', `+backlogKeys+`, 'made', `+fmt.Sprintf(messageText, "n", backlogKeys)+
-			` FROM generate_series(1, $1::int) AS n`, n, n)
-		if err != nil {
-			return p, err
-		}
-
-		return p, b.awaitBacklog(ctx, r, p, before, n, result)
 	}
 
 	return r

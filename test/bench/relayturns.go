@@ -59,8 +59,8 @@ func measurePublish(ctx context.Context, o options) error {
 
 	fmt.Printf("%s\n\n", runs[0].bench.machine(ctx))
 	if len(runs) == 2 {
-		fmt.Printf("publish / debezium, commits per second within each round: %s\n\n",
-			ratioOf(runs[0].with, runs[1].with))
+		fmt.Printf("publish / debezium within each round: commits per second %s, backlog %s\n\n",
+			ratioOf(runs[0].with, runs[1].with), ratioOf(runs[0].backlogRates(), runs[1].backlogRates()))
 	}
 
 	// Debezium reports first and then ends, because it polls each millisecond,
@@ -142,11 +142,20 @@ func (r *relayRun) commit(ctx context.Context) error {
 	return nil
 }
 
-// drain measures one backlog.
-func (r *relayRun) drain(ctx context.Context) (err error) {
-	var d published
-	r.process, err = r.relay.drain(ctx, r.process, r.bench.Backlog, &d)
+// drain measures one backlog. One COMMIT releases it, so that the relay keeps running
+// and stays warm.
+func (r *relayRun) drain(ctx context.Context) error {
+	b, n := r.bench, r.bench.Backlog
+	before, err := b.visible(ctx, r.relay.topic)
 	if err != nil {
+		return err
+	}
+	if err := b.storeBacklog(ctx, r.relay.backlog, n, n); err != nil {
+		return err
+	}
+
+	var d published
+	if err := b.awaitBacklog(ctx, r.relay, r.process, before, n, &d); err != nil {
 		return err
 	}
 
@@ -155,6 +164,14 @@ func (r *relayRun) drain(ctx context.Context) (err error) {
 		(d.service + d.postgres + d.broker).Round(time.Millisecond))
 	r.drains = append(r.drains, d)
 	return nil
+}
+
+// backlogRates returns the messages per second of each backlog that counts.
+func (r *relayRun) backlogRates() (rates []float64) {
+	for _, d := range r.drains[coldBacklogs:] {
+		rates = append(rates, float64(d.messages)/d.took.Seconds())
+	}
+	return rates
 }
 
 // report measures single messages and the slowdown, and prints them with the
