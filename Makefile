@@ -29,7 +29,7 @@ test-all: ## the same with the race detector, large sizes, outside tools, and on
 test-long: ## test damaged stores, the alerts' incidents, millions of rows, generated clients, the benchmark, old brokers, and an unusual database; needs root
 	@.ci/tools --long
 	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h ./test/e2e/manual -run 'TestCompiledClientsOfOwnKinds$$'
-	go test -tags long -race -count=1 -v -timeout 1h -p 1 ./test/bench ./internal/tools/devstack ./internal/rocketmq -run 'Test(ShortRun|ShortOverloadAndSoak|OlderVersions|AccessControlOfOldVersions)$$'
+	go test -tags long -race -count=1 -v -timeout 1h -p 1 ./test/bench ./internal/tools/devstack ./internal/rocketmq -run 'Test(ShortRun|TurnsKeepTheirProcess|ShortOverloadAndSoak|OlderVersions|AccessControlOfOldVersions)$$'
 	go test -tags long -count=1 -v -timeout 1h ./test/faults -run 'Test(LastByteOfTheDisk|LeaderReturnsWithItsStore|LeadersReturnUnderLoad)$$'
 	go test -tags long -count=1 -v -timeout 1h -parallel 1 ./test/e2e/commands -run 'TestReplay(OnOldestRocketMQ|WithNewRetryTopics|OfMany)$$'
 	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h -p 1 ./test/e2e/manual ./test/e2e/promises -run 'Test(Incidents|PoisonMessageAtBothEnds|RepairAtScale|HoldAtScale)$$'

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -24,8 +25,13 @@ func (b *bench) prepareAgainst(ctx context.Context) (err error) {
 	return errors.Join(makeTables(ctx, db, b.list), db.Close(ctx))
 }
 
-// takeAgainst measures the contender once with the build that -against names.
-func (b *bench) takeAgainst(ctx context.Context, c *contender) error {
+// takeAgainst measures the contender once with the build that -against names, if
+// there is one and the contender is txsvc.
+func (b *bench) takeAgainst(ctx context.Context, c *contender, warm time.Duration) error {
+	if b.Against == "" || c.kind == "" {
+		return nil
+	}
+
 	program := b.txsvc
 	database := b.databaseURL
 	defer func() {
@@ -36,7 +42,11 @@ func (b *bench) takeAgainst(ctx context.Context, c *contender) error {
 	b.txsvc = b.Against
 	b.databaseURL = b.againstURL
 
-	t, err := b.takeTurn(ctx, c, 0, b.Warm)
+	t, err := b.takeTurn(ctx, c, 0, warm)
+	if err != nil {
+		return fmt.Errorf("%s of %s: %w", c.name, b.Against, err)
+	}
 	c.against = append(c.against, t)
-	return err
+
+	return nil
 }

@@ -37,7 +37,11 @@ const settleTimeout = 2 * time.Minute
 
 // postgresConfig avoids checkpoints during measurements. bench.takeTurn forces a
 // checkpoint before each measurement instead.
-var postgresConfig = map[string]string{"max_wal_size": "16GB", "checkpoint_timeout": "1h"}
+var postgresConfig = map[string]string{
+	"max_wal_size":       "16GB",
+	"checkpoint_timeout": "1h",
+	"max_connections":    "800", // enough for the pools of all contenders, or of the most replicas
+}
 
 // javaOptions gives the broker a young generation that is large enough for the
 // load, as docs/operations.md recommends.
@@ -64,8 +68,9 @@ type bench struct {
 	audit            *verify.Audit
 	kept             answerBuffer
 	list             []*contender
-	profiles         []string // names of files
-	againstURL       string   // the database of the build that -against names
+	processes        map[string]*process // by their commands; see attach
+	profiles         []string            // names of files
+	againstURL       string              // the database of the build that -against names
 	closers          []func()
 }
 
@@ -107,16 +112,6 @@ func (b *bench) close() {
 	b.stopAll()
 	for _, closer := range slices.Backward(b.closers) {
 		closer()
-	}
-}
-
-// stopAll stops the contenders whose processes keep running between measurements.
-func (b *bench) stopAll() {
-	for _, c := range b.list {
-		if c.running != nil {
-			c.running.stop()
-			c.running = nil
-		}
 	}
 }
 
@@ -294,6 +289,10 @@ func (b *bench) closedLoop(ctx context.Context) error {
 			if err := b.warmUp(ctx, c); err != nil {
 				return fmt.Errorf("%s: %w", c.name, err)
 			}
+			if err := b.takeAgainst(ctx, c, max(b.Warm, b.Cold)); err != nil {
+				return err
+			}
+			c.against = nil // that turn has only warmed the other build
 		}
 	}
 
@@ -313,10 +312,8 @@ func (b *bench) closedLoop(ctx context.Context) error {
 			c.turns = append(c.turns, t)
 			logTurn(fmt.Sprint("round ", round+1), c, t)
 
-			if b.Against != "" && c.kind != "" {
-				if err := b.takeAgainst(ctx, c); err != nil {
-					return fmt.Errorf("%s of %s: %w", c.name, b.Against, err)
-				}
+			if err := b.takeAgainst(ctx, c, b.Warm); err != nil {
+				return err
 			}
 		}
 	}

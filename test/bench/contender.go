@@ -28,12 +28,9 @@ type contender struct {
 
 	build func(ctx context.Context) error // prepares what this contender needs in addition to the service; nil: nothing
 	// start returns the command that serves requests at an address.
-	start func(address string) (command, error)
-	// keepRunning keeps the process running between measurements, for example because
-	// a JVM needs up to a minute to warm up.
-	keepRunning bool
-	isJVM       bool
-	running     *process
+	start   func(address string) (command, error)
+	isJVM   bool
+	running *process // serves its latest turn; see bench.attach
 
 	answered int // answers 2xx in all turns; the same number of messages has to become visible
 	turns    []turn

@@ -26,7 +26,7 @@ func (b *bench) delayedLoop(ctx context.Context) (err error) {
 		return err
 	}
 
-	// A JVM has to restart with the new addresses, and is cold again.
+	// All processes have to restart with the new addresses, and a JVM is cold again.
 	b.stopAll()
 	for _, c := range b.list {
 		if c.isJVM && b.Cold > 0 {

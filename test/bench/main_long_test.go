@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -65,6 +66,28 @@ func TestShortRun(t *testing.T) {
 	}
 
 	checkXML(t, o.SVG)
+}
+
+// A restart before each turn would compare new sessions of txsvc with Java's warm ones.
+func TestTurnsKeepTheirProcess(t *testing.T) {
+	b := &bench{options: options{Only: "sql,outbox,outbatch", Duration: time.Second, Connections: 2, Root: "../.."}}
+	defer b.close()
+	if err := b.prepare(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	var pids []int
+	for _, c := range slices.Repeat(b.list, 2) {
+		if err := b.attach(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+		pids = append(pids, c.running.PID())
+	}
+
+	plain, batching := pids[0], pids[2]
+	if want := []int{plain, plain, batching, plain, plain, batching}; !slices.Equal(pids, want) || plain == batching {
+		t.Errorf("got the processes %v, want one for sql and outbox, and another for outbatch", pids)
+	}
 }
 
 func checkFloor(t *testing.T, c *outcome) {

@@ -30,7 +30,6 @@ func (b *bench) javaProducer(name, statements string) *contender {
 		keys:        defaultKeys,
 		table:       "bench." + name + "_notes",
 		topic:       "bench-" + name,
-		keepRunning: true,
 		isJVM:       true,
 		tables:      "create table bench." + name + "_tx (like bench.plain_tx including all);",
 		build:       b.fetchJavaLibraries,

@@ -46,7 +46,6 @@ func measureOverload(ctx context.Context, o options) error {
 // overloadInRounds measures the capacity again in each round, because the speed
 // of a shared machine drifts by more than the limits allow.
 func (b *bench) overloadInRounds(ctx context.Context, c *contender) (*overloadSummary, error) {
-	c.keepRunning = true // uses one process from the beginning to the end
 	if _, err := b.takeTurn(ctx, c, 0, max(b.Warm, b.Cold)); err != nil {
 		return nil, err
 	}

@@ -148,6 +148,7 @@ func (b *bench) loadAndCut(ctx context.Context, groups *consumers.Process, list 
 // preparePowerCut starts the stack and the contenders. One process of the
 // service serves all of its ways.
 func (b *bench) preparePowerCut(ctx context.Context) (list []*cutContender, err error) {
+	b.Replicas = 1 // two engines of Debezium cannot share a replication slot
 	if err := b.prepareService(ctx); err != nil {
 		return nil, err
 	}
@@ -192,26 +193,18 @@ func (b *bench) preparePowerCut(ctx context.Context) (list []*cutContender, err 
 		return nil, err
 	}
 
-	b.list = append(b.list, debezium.contender) // so that its process is stopped
 	return list, b.startAll(ctx, list)
 }
 
-func (b *bench) startAll(ctx context.Context, list []*cutContender) (err error) {
-	for i, c := range list {
-		if i > 0 && c.build == nil {
-			c.address = list[0].address
-			c.apiKey = list[0].apiKey
-			continue
-		}
-
+func (b *bench) startAll(ctx context.Context, list []*cutContender) error {
+	for _, c := range list {
 		if c.build != nil {
 			if err := c.build(ctx); err != nil {
 				return fmt.Errorf("%s: %w", c.name, err)
 			}
 		}
 
-		c.running, err = b.serveOne(ctx, c.contender)
-		if err != nil {
+		if err := b.attach(ctx, c.contender); err != nil {
 			return err
 		}
 		c.address = c.running.Address

@@ -24,6 +24,7 @@ type process struct {
 	// is the service and the run writes a profile.
 	profiles      string
 	otherReplicas []*process // more replicas
+	isJVM         bool
 }
 
 // replicas returns this process and its further replicas.
@@ -36,6 +37,54 @@ func (p *process) addresses() string {
 		list = append(list, one.Address)
 	}
 	return strings.Join(list, ",")
+}
+
+// attach gives the contender its process, which runs until stopAll. Contenders with the
+// same command share one.
+//
+// Without -rows, no process is restarted for a turn: a JVM needs a minute to warm up,
+// and a new session of PostgreSQL has a page fault for each shared buffer that it touches.
+func (b *bench) attach(ctx context.Context, c *contender) error {
+	// Retention would otherwise delete these rows during the turns of other contenders.
+	if b.Rows > 0 {
+		b.stopWhere(func(p *process) bool { return !p.isJVM })
+	}
+
+	command, err := c.start("127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+
+	key := fmt.Sprint(command)
+	if b.processes[key] == nil {
+		p, err := b.serve(ctx, c)
+		if err != nil {
+			return err
+		}
+		if b.processes == nil {
+			b.processes = make(map[string]*process)
+		}
+		b.processes[key] = p
+	}
+
+	c.running = b.processes[key]
+	if c.kind != "" {
+		c.apiKey = b.apiKey
+	}
+
+	return nil
+}
+
+// stopAll stops the processes of attach.
+func (b *bench) stopAll() { b.stopWhere(func(*process) bool { return true }) }
+
+func (b *bench) stopWhere(matches func(*process) bool) {
+	for key, p := range b.processes {
+		if matches(p) {
+			p.stop()
+			delete(b.processes, key)
+		}
+	}
 }
 
 // serve starts the replicas of a contender, and returns when they are ready.
@@ -89,7 +138,7 @@ func (b *bench) serveOne(ctx context.Context, c *contender) (*process, error) {
 		return nil, fmt.Errorf("starting %s: %w", c.name, err)
 	}
 
-	p := &process{Process: launched, profiles: profiles}
+	p := &process{Process: launched, profiles: profiles, isJVM: c.isJVM}
 	if err := p.Await(ctx, "/readyz", readyTimeout); err != nil {
 		p.stop()
 		text, _ := os.ReadFile(p.Log)

@@ -62,7 +62,6 @@ func measureSoak(ctx context.Context, o options) error {
 }
 
 func (b *bench) soak(ctx context.Context, c *contender) error {
-	c.keepRunning = true // uses one process from the beginning to the end
 	closed, err := b.takeTurn(ctx, c, 0, max(b.Warm, b.Cold))
 	if err != nil {
 		return err

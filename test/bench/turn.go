@@ -54,20 +54,11 @@ func (b *bench) takeTurn(ctx context.Context, c *contender, rate float64, warm t
 	}
 
 	b.brokerName = b.brokerOf(c)
-
-	p := c.running
-	if p == nil {
-		if p, err = b.serve(ctx, c); err != nil {
-			return t, err
-		}
-		if c.keepRunning {
-			c.running = p
-		} else {
-			defer p.stop()
-		}
+	if err := b.attach(ctx, c); err != nil {
+		return t, err
 	}
 
-	return b.measure(ctx, c, p, rate, warm)
+	return b.measure(ctx, c, c.running, rate, warm)
 }
 
 func (b *bench) measure(

@@ -24,7 +24,6 @@ const selectWork = `SELECT coalesce(sum(calls), 0), coalesce(sum(shared_blks_hit
 func (b *bench) startCountingStack(ctx context.Context, brokers int, timerSlack time.Duration) error {
 	settings := maps.Clone(postgresConfig)
 	settings["shared_preload_libraries"] = "pg_stat_statements"
-	settings["max_connections"] = "800" // enough for the pools of the most replicas
 
 	brokerConfig := maps.Clone(lightBrokerConfig)
 	brokerConfig["mappedFileSizeConsumeQueue"] = "120000" // each queue with a message has such a file
