@@ -114,15 +114,20 @@ func (s *Sender) batchRequest(list []*txn.Message, committed bool) *remoting.Bat
 	return b
 }
 
-// usualOverhead is the number of bytes that most messages need in a batch besides their bodies.
-const usualOverhead = 384
+// usualSize estimates the bytes of a message in a batch, without its user's keys and
+// properties. An estimate that is too low costs a copy of the whole batch.
+func usualSize(m *txn.Message) int {
+	const namesAndStamp = 304
+	return namesAndStamp + len(m.Body) + 2*len(m.TxID) + 2*len(m.ShardKey) +
+		len(m.Kind) + len(m.Tag) + len(m.Parent) + len(m.Traceparent)
+}
 
 // encodeBatch is batchRequest with a given stamp. Without one, the messages get no
 // message groups either.
 func (s *Sender) encodeBatch(list []*txn.Message, committed bool, stamp remoting.Properties) *remoting.BatchRequest {
 	size := 0
 	for _, m := range list {
-		size += len(m.Body) + usualOverhead
+		size += usualSize(m)
 	}
 
 	b := &remoting.BatchRequest{Topic: list[0].Topic, QueueID: list[0].Queue.ID}

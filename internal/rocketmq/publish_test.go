@@ -200,3 +200,20 @@ func TestSize(t *testing.T) {
 		t.Errorf("one byte more: got %v, want payload_too_large", err)
 	}
 }
+
+// A batch of usual messages fits its first buffer, whatever the length of their ids.
+func TestUsualSize(t *testing.T) {
+	f := newPublishFixture(t)
+	f.publish(f.plain(0)) // the broker's stamp is known from now on
+
+	for _, length := range []int{1, 36, 128} {
+		m := f.message(0)
+		m.TxID, m.ShardKey = strings.Repeat("i", length), strings.Repeat("k", length)
+		m.Keys, m.Properties = nil, nil
+
+		size := f.client.batchRequest([]*txn.Message{&m}, true).Size()
+		if got := usualSize(&m); got < size || got > size+100 {
+			t.Errorf("ids of %d bytes: got %d for a message of %d bytes", length, got, size)
+		}
+	}
+}

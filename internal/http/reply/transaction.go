@@ -233,7 +233,8 @@ func rejectionOf(r *txn.Rejection) *rejectionJSON {
 
 // WriteTransaction answers with the transaction.
 func WriteTransaction(w http.ResponseWriter, r *http.Request, status int, t *txn.Transaction) {
-	b := make([]byte, 0, TypicalSize+len(t.Result)+len(t.Payload))
+	const namesAndTimes = 488
+	b := make([]byte, 0, namesAndTimes+len(t.ID)+len(t.Kind)+len(t.ShardKey)+len(t.Topic)+len(t.Result)+len(t.Payload))
 	Write(w, status, TypeJSON, AppendTransaction(b, access.Of(r.Context()), t))
 }
 
