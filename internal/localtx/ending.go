@@ -17,9 +17,9 @@ import (
 
 // ending is how one run of a local transaction ended.
 type ending struct {
-	kind      endKind
 	err       error          // with endFailed: the answer to the client; otherwise the cause
 	rejection *txn.Rejection // with endRejected
+	kind      endKind
 
 	// checkOtherAttempt is set, with endFailed, if the Runner has to look for
 	// the row of another attempt with the same id. The row is written last, so
@@ -31,7 +31,7 @@ type ending struct {
 	timedOutInBody bool
 }
 
-type endKind int
+type endKind uint8
 
 const (
 	endCommitted endKind = iota

@@ -106,7 +106,6 @@ type Half struct {
 	CommitLogOffset int64  // of this copy, in bytes
 	QueueOffset     int64  // of this copy in the half queue, counted in messages
 	TransactionID   string
-	FromCheck       bool // the offsets came with a check-back
 	// Connection identifies the connection over which the offsets came; 0: they
 	// came from a row. Offsets are valid only in the incarnation of the broker that
 	// gave them, so over any other connection, Broker.End reads the half
@@ -115,6 +114,8 @@ type Half struct {
 	// StoredAt is when the process sent the half message, on that process's
 	// clock, in milliseconds. It is set only in a check-back.
 	StoredAt time.Time
+	// FromCheck says that the offsets came with a check-back.
+	FromCheck bool
 	// Consumed says that a program had pulled the message before it was sent;
 	// see PassedOnAdvice. That is no proof of a commit, because programs can
 	// pull half messages too. It is set only in a check-back.

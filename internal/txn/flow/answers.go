@@ -34,7 +34,7 @@ func (s *Service) follow(ctx context.Context, f *flight, r *submission, deadline
 		return nil, txn.Errorf(txn.CodeInternal, "the request with the same id ended without an answer")
 	}
 
-	isSame := fingerprint.Equal(f.fingerprint, r.Fingerprint)
+	isSame := fingerprint.Equal(f.leader.Fingerprint, r.Fingerprint)
 	if f.metOtherKind || !isSame && f.service != s {
 		return nil, errOtherConfiguration
 	}

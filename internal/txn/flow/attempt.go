@@ -153,9 +153,9 @@ func (s *Service) submitOnce(ctx context.Context, r *submission) (*txn.Transacti
 		return s.attempt(ctx, r)
 	}
 
-	r.flight = flight{deadline: r.deadlines.end, service: s, fingerprint: r.Fingerprint}
+	r.flight = flight{leader: r, service: s}
 	flight, leads := s.flights.join(r.Request.ID, &r.flight)
-	deadline := flight.deadline.Add(txn.FollowSlack) // also bounds the wait for later leaders
+	deadline := flight.followUntil() // also bounds the wait for later leaders
 
 	for !leads {
 		t, err := s.follow(ctx, flight, r, deadline)

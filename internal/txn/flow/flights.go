@@ -14,10 +14,9 @@ import (
 // followers, wait for its answer. Followers may read the fields below done only
 // after done is closed.
 type flight struct {
-	deadline    time.Time     // the leader's deadline
-	done        chan struct{} // made for the first follower
+	leader      *submission   // followers read only its deadlines and its Fingerprint
 	service     *Service      // the leader's
-	fingerprint txn.Fingerprint
+	done        chan struct{} // made for the first follower
 	transaction *txn.Transaction
 	err         error
 	leaderLeft  bool // the leader's client hung up before anything was sent
@@ -25,6 +24,9 @@ type flight struct {
 	// leader's path and key.
 	metOtherKind bool
 }
+
+// followUntil returns the time until which a follower waits for the leader.
+func (f *flight) followUntil() time.Time { return f.leader.deadlines.end.Add(txn.FollowSlack) }
 
 // await waits until the flight has ended, at most until the deadline.
 func (f *flight) await(ctx context.Context, pass *gate.Pass, deadline time.Time) error {
@@ -51,7 +53,7 @@ type Flights struct {
 }
 
 // join returns the flight of the id. If there was none, the caller leads with its
-// own flight, and must call finish before that flight's deadline.
+// own flight, and must call finish before its own deadline.
 func (f *Flights) join(id string, own *flight) (_ *flight, leads bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

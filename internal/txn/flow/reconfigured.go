@@ -83,7 +83,7 @@ func (s *Service) findForRefused(ctx context.Context, id string) (*txn.Transacti
 	defer pass.Leave(false)
 
 	if running := s.flights.find(id); running != nil {
-		if err := running.await(ctx, pass, running.deadline.Add(txn.FollowSlack)); err != nil {
+		if err := running.await(ctx, pass, running.followUntil()); err != nil {
 			return nil, err
 		}
 	}
