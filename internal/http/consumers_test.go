@@ -111,7 +111,7 @@ func TestBlockerIsNamedByRights(t *testing.T) {
 			found := delivered(txn.Request{ID: id, Kind: "order.create"})
 			found.Tenant = "acme"
 			found.Delivery = txn.DeliveryPending
-			found.Blocker = tc.blocker
+			found.Blocker = &tc.blocker
 			return found, nil
 		}
 

@@ -82,7 +82,7 @@ type Further struct {
 	Ordered       bool      // known only while the message is pending
 	Parked        bool
 	PendingReason string
-	Blocker       Blocker
+	Blocker       *Blocker // nil: none
 }
 
 // OverallDelivery returns the delivery of all messages of the transaction

@@ -1,7 +1,7 @@
 package txn
 
 // Blocker is the earliest pending message of an ordered key, as a later message of that
-// key sees it. The zero value means that there is none.
+// key sees it.
 type Blocker struct {
 	ID     string // the full id
 	Tenant string

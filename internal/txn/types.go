@@ -208,8 +208,8 @@ type Transaction struct {
 	// Why the message is not visible, or what the participant answered last;
 	// empty: no reason is known yet.
 	PendingReason string
-	Parked        bool    // not tried again until an operator asks for it
-	Blocker       Blocker // the earlier message for which its message waits
+	Parked        bool     // not tried again until an operator asks for it
+	Blocker       *Blocker // the earlier message for which its message waits; nil: none
 
 	Fingerprint Fingerprint // of the request; empty on an abandoned row
 	// Abandoned rows only keep attempts that were given up from committing (see

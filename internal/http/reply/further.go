@@ -55,7 +55,7 @@ func delayReason(who *access.Principal, m *txn.Further) *failureJSON {
 		return nil
 	case m.Parked:
 		return &failureJSON{Code: codeUndeliverable, Message: m.PendingReason}
-	case m.Blocker.ID != "":
+	case m.Blocker != nil:
 		return blockedReason(who, m)
 	case m.PendingReason != "":
 		return &failureJSON{Code: codeDelayed, Message: m.PendingReason}

@@ -62,8 +62,8 @@ func TestGiveUpParkedMessage(t *testing.T) {
 	}
 
 	next := publish(e, `'lines', 'k', 'second'`)
-	if got := e.Find(next).Blocker.ID; got != parked {
-		t.Fatalf("got the blocker %q, want %s", got, parked)
+	if got := e.Find(next).Blocker; got == nil || got.ID != parked {
+		t.Fatalf("got the blocker %+v, want %s", got, parked)
 	}
 
 	got, err := e.Store.Cancel(t.Context(), parked, "ops", "obsolete")

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
@@ -16,11 +18,12 @@ func TestBlockerAmongPublished(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	first := publish(e, `'lines', 'k', '{}'`)
-	want := map[string]string{
-		first:                            "",
-		publish(e, `'lines', 'k', '{}'`): first,
-		publish(e, `'lines', 'k', '{}', id => 'chosen'`): first,
-		publish(e, `'lines', 'other', '{}'`):             "",
+	blocker := &txn.Blocker{ID: first, Kind: "txsvc.publish"}
+	want := map[string]*txn.Blocker{
+		first:                            nil,
+		publish(e, `'lines', 'k', '{}'`): blocker,
+		publish(e, `'lines', 'k', '{}', id => 'chosen'`): blocker,
+		publish(e, `'lines', 'other', '{}'`):             nil,
 	}
 
 	page, err := e.Store.List(t.Context(), txn.Filter{}, 10, nil)
@@ -28,8 +31,8 @@ func TestBlockerAmongPublished(t *testing.T) {
 		t.Fatalf("got %d items, %v, want %d", len(page.Items), err, len(want))
 	}
 	for _, item := range page.Items {
-		if found := e.Find(item.ID); item.Blocker.ID != want[item.ID] || found.Blocker != item.Blocker {
-			t.Errorf("%s: got %+v in the list and %+v by id, want %q",
+		if found := e.Find(item.ID); !cmp.Equal(item.Blocker, want[item.ID]) || !cmp.Equal(found.Blocker, item.Blocker) {
+			t.Errorf("%s: got %+v in the list and %+v by id, want %+v",
 				item.ID, item.Blocker, found.Blocker, want[item.ID])
 		}
 	}

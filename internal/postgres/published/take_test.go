@@ -225,7 +225,7 @@ func TestWithoutQueue(t *testing.T) {
 		}
 	}
 
-	if got := e.Find(second); got.Blocker.ID != first || !got.Blocker.Parked {
+	if got := e.Find(second).Blocker; got == nil || got.ID != first || !got.Parked {
 		t.Errorf("behind the parked one: got %+v, want it named", got)
 	}
 

@@ -18,10 +18,10 @@ type blockerQuery struct {
 	topics, keys, ids []string
 	seqs              []int64
 	ordered           []*bool
-	blockers          []*txn.Blocker
+	blockers          []**txn.Blocker
 }
 
-func (l *blockerQuery) add(topic, shardKey, id, uniqKey string, ordered *bool, blocker *txn.Blocker) {
+func (l *blockerQuery) add(topic, shardKey, id, uniqKey string, ordered *bool, blocker **txn.Blocker) {
 	seq, _ := seqOf(uniqKey)
 	l.topics = append(l.topics, topic)
 	l.keys = append(l.keys, shardKey)
@@ -70,8 +70,8 @@ func (s *Table) findBlockers(ctx context.Context, all ...*txn.Transaction) error
 		columns := []any{&n, &b.ID, &b.Tenant, &b.Kind, &b.Broker, &b.Parked, &b.Reason}
 		_, err := pgx.ForEachRow(found, columns, func() error {
 			*l.ordered[n-1] = true
-			if !s.marks.lookup(b.ID).exists() {
-				*l.blockers[n-1] = b
+			if b.ID != "" && !s.marks.lookup(b.ID).exists() { // the first message of a key has none
+				*l.blockers[n-1] = new(b)
 			}
 			return nil
 		})

@@ -13,7 +13,7 @@ import (
 // silent or its key is blocked.
 func updatePendingReasons(t *txn.Transaction, deliveries txn.Deliveries) {
 	if t.Delivery == txn.DeliveryPending && !t.Parked {
-		t.PendingReason = currentReason(deliveries, t.Waiting(), t.PendingReason, &t.Blocker)
+		t.PendingReason = currentReason(deliveries, t.Waiting(), t.PendingReason, t.Blocker)
 	}
 	if t.Delivery == txn.DeliveryScheduled {
 		t.PendingReason = whyOverdue(deliveries, t.Topic, t.CreatedAt, t.DeliverAt)
@@ -26,7 +26,7 @@ func updatePendingReasons(t *txn.Transaction, deliveries txn.Deliveries) {
 		}
 		if f.Delivery == txn.DeliveryPending && !f.Parked {
 			w := txn.Waiting{Topic: f.Topic, Broker: f.Queue.Broker, ShardKey: f.ShardKey, Ordered: f.Ordered}
-			f.PendingReason = currentReason(deliveries, w, f.PendingReason, &f.Blocker)
+			f.PendingReason = currentReason(deliveries, w, f.PendingReason, f.Blocker)
 		}
 	}
 }
@@ -34,15 +34,15 @@ func updatePendingReasons(t *txn.Transaction, deliveries txn.Deliveries) {
 // currentReason returns why a message waits. A blocked message waits for the
 // same reason as its blocker.
 func currentReason(deliveries txn.Deliveries, w txn.Waiting, stored string, blocker *txn.Blocker) string {
-	if blocker.Parked {
+	switch {
+	case blocker == nil:
+		return deliveries.Explain(w, stored)
+	case blocker.Parked:
 		return ""
-	}
-
-	if blocker.ID != "" {
+	default:
 		w.Broker = blocker.Broker
-		stored = blocker.Reason
+		return deliveries.Explain(w, blocker.Reason)
 	}
-	return deliveries.Explain(w, stored)
 }
 
 // maxUsualLateness is the time after which a due message needs an explanation.
