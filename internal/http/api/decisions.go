@@ -256,8 +256,14 @@ func (d *decisionsDecoder) readDecision() error {
 func writeDecisions(
 	w http.ResponseWriter, who *access.Principal, decisions []txn.DecisionRequest, answers []txn.DecisionAnswer,
 ) {
-	b := make([]byte, 0, reply.TypicalSize*len(answers))
-	b = append(b, `{"items":[`...)
+	size := len(`{"items":[]}`)
+	for i, answer := range answers {
+		if answer.Err == nil {
+			size += len(`{"id":"","transaction":,"problem":null},`) + len(decisions[i].ID) + reply.UsualSize(answer.Transaction)
+		}
+	}
+
+	b := append(make([]byte, 0, size), `{"items":[`...)
 	for i, answer := range answers {
 		if i > 0 {
 			b = append(b, ',')

@@ -198,8 +198,12 @@ func (q *listRequest) set(name, value string) (mistake string) {
 }
 
 func writePage(w http.ResponseWriter, who *access.Principal, page txn.Page, next string) {
-	b := make([]byte, 0, reply.TypicalSize*(len(page.Items)+1))
-	b = append(b, `{"items":[`...)
+	size := len(`{"items":[],"next_cursor":null}`) + len(next)
+	for _, t := range page.Items {
+		size += reply.UsualSize(t) + len(",")
+	}
+
+	b := append(make([]byte, 0, size), `{"items":[`...)
 	for i, t := range page.Items {
 		if i > 0 {
 			b = append(b, ',')

@@ -233,11 +233,14 @@ func rejectionOf(r *txn.Rejection) *rejectionJSON {
 
 // WriteTransaction answers with the transaction.
 func WriteTransaction(w http.ResponseWriter, r *http.Request, status int, t *txn.Transaction) {
-	const namesAndTimes = 488
-	b := make([]byte, 0, namesAndTimes+len(t.ID)+len(t.Kind)+len(t.ShardKey)+len(t.Topic)+len(t.Result)+len(t.Payload))
-	Write(w, status, TypeJSON, AppendTransaction(b, access.Of(r.Context()), t))
+	Write(w, status, TypeJSON, AppendTransaction(make([]byte, 0, UsualSize(t)), access.Of(r.Context()), t))
 }
 
-// TypicalSize is the size of a buffer that holds most transactions without
-// their results, in bytes.
-const TypicalSize = 640
+// UsualSize estimates the bytes that AppendTransaction appends for a transaction
+// without an error, further messages or history. An estimate that is too low costs
+// a copy of the answer.
+func UsualSize(t *txn.Transaction) int {
+	const namesAndTimes = 396
+	return namesAndTimes + len(t.ID) + len(t.Kind) + len(t.ShardKey) + len(t.Topic) + len(t.Tag) + len(t.MessageID) +
+		len(t.Route.Queue.Broker) + len(t.Route.Selector) + len(t.Route.Reason) + len(t.Result) + len(t.Payload)
+}
