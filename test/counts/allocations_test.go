@@ -15,8 +15,8 @@ import (
 
 const (
 	connections = 16
-	// A scrape and the background allocate a few thousand times in each round. A
-	// published message needs only about ten allocations, so its rounds are larger.
+	// The background allocates in each round too. A published message needs only
+	// about ten allocations, so its rounds are larger.
 	requestsPerRound, publishedPerRound = 1500, 15000
 	// Background work grows with a round's duration, and the first round opens
 	// sessions. So the lowest round counts.
@@ -28,29 +28,42 @@ const (
 func allocations(e *servicetest.Env, s *servicetest.Service, c *client, w way) (count, bytes float64) {
 	e.T.Helper()
 
-	totals := func() (count, bytes float64) {
-		status, page := s.Page("/metrics")
-		if status != http.StatusOK {
-			e.T.Fatalf("/metrics: got %d", status)
-		}
-		return servicetest.SumOf(e.T, page, "go_memstats_mallocs_total"),
-			servicetest.SumOf(e.T, page, "go_memstats_alloc_bytes_total")
-	}
-
 	n := requestsPerRound
 	if w.kind == "" {
 		n = publishedPerRound
 	}
 
+	count, bytes = fewestDuring(e.T, s, func() {
+		must(e.T, sendRound(e.T, c, w, n))
+		awaitSent(e)
+	})
+	scrapeCount, scrapeBytes := fewestDuring(e.T, s, func() {})
+
+	return (count - scrapeCount) / float64(n), (bytes - scrapeBytes) / float64(n)
+}
+
+// fewestDuring returns the service's allocations in the cheapest of the rounds. They
+// include those of one scrape.
+func fewestDuring(t *testing.T, s *servicetest.Service, round func()) (count, bytes float64) {
+	t.Helper()
+
+	totals := func() (count, bytes float64) {
+		status, page := s.Page("/metrics")
+		if status != http.StatusOK {
+			t.Fatalf("/metrics: got %d", status)
+		}
+		return servicetest.SumOf(t, page, "go_memstats_mallocs_total"),
+			servicetest.SumOf(t, page, "go_memstats_alloc_bytes_total")
+	}
+
 	count, bytes = math.Inf(1), math.Inf(1)
 	for range rounds {
 		countBefore, bytesBefore := totals()
-		must(e.T, sendRound(e.T, c, w, n))
-		awaitSent(e)
+		round()
 		countAfter, bytesAfter := totals()
 
-		count = min(count, (countAfter-countBefore)/float64(n))
-		bytes = min(bytes, (bytesAfter-bytesBefore)/float64(n))
+		count = min(count, countAfter-countBefore)
+		bytes = min(bytes, bytesAfter-bytesBefore)
 	}
 
 	return count, bytes
