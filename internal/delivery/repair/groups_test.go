@@ -337,6 +337,49 @@ func TestConsumerAtTheHoldsLimitIsMoved(t *testing.T) {
 	})
 }
 
+// TestLateRepairRepeatsNoBacklog: the service first sees the group near the hold's
+// limit or after it, as it does after a slow comparison.
+func TestLateRepairRepeatsNoBacklog(t *testing.T) {
+	for _, delay := range []time.Duration{55 * time.Second, 2 * time.Minute} {
+		withGroup(t, func(w *groupWorld) {
+			w.show(3600, "a", "b")
+			time.Sleep(delay)
+
+			if got, want := w.lose(10).Truncate(time.Second), delay+quietTime; got != want {
+				t.Errorf("got a hold of %s, want %s", got, want)
+			}
+			w.assertMoves(reset)
+
+			w.show(3690, "a", "b")
+			w.review(time.Minute)
+			w.assertMoves()
+		})
+	}
+}
+
+// TestLateRepairEndsItsHold: the group never becomes quiet.
+func TestLateRepairEndsItsHold(t *testing.T) {
+	for name, tc := range map[string]struct{ timeLeft, want time.Duration }{
+		"in time":                     {timeLeft: maxRepairTime, want: 20 * time.Second},
+		"the resends need their time": {timeLeft: 65 * time.Second, want: 5 * time.Second},
+	} {
+		withGroup(t, func(w *groupWorld) {
+			w.onCheck = func(age time.Duration) { w.show(3590, fmt.Sprint("started at ", age)) }
+			w.truncate(10)
+			time.Sleep(2 * time.Minute)
+
+			ctx, cancel := context.WithTimeout(w.t.Context(), tc.timeLeft)
+			defer cancel()
+			began := time.Now()
+			_, err := w.newReconciler().Repair(ctx, w.known)
+
+			if got := time.Since(began).Truncate(5 * time.Second); err != nil || got != tc.want {
+				t.Errorf("%s: got %v after %s, want no error after %s", name, err, got, tc.want)
+			}
+		})
+	}
+}
+
 // TestStableGroupSurvivesRestart: its consumers are the same after the next restart.
 func TestStableGroupSurvivesRestart(t *testing.T) {
 	withGroup(t, func(w *groupWorld) {

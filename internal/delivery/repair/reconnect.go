@@ -20,8 +20,14 @@ const (
 	// their heartbeats, and their pulls that hang are renewed every 30 s.
 	reconnectTimeout = 40 * time.Second
 
-	// maxGroupsWait also leaves the last consumer the time to become quiet.
-	maxGroupsWait = time.Minute
+	// settleTimeout is the time that the last consumer gets to become quiet.
+	settleTimeout = 20 * time.Second
+
+	maxGroupsWait = reconnectTimeout + settleTimeout
+
+	// resendReserve is the end of a repair's time in which it waits no longer than
+	// maxGroupsWait. A repair that runs out of time does not keep the order.
+	resendReserve = time.Minute
 )
 
 // protectGroups checks the consumer groups while the broker's messages are
@@ -166,10 +172,24 @@ func (p *repair) checkDuringHold(ctx context.Context, m *mover, candidates []*ca
 		return err
 	}
 
-	if !slices.ContainsFunc(groups, m.awaits) {
+	if p.firstCheckAt.IsZero() {
+		p.firstCheckAt = p.comparison.now()
+	}
+	if p.isWaitOver(ctx, m) || !slices.ContainsFunc(groups, m.awaits) {
 		m.endWait(ctx, groups)
 	}
 	return nil
+}
+
+// isWaitOver reports whether the wait for the groups has reached its limit.
+//
+// All consumers are new to the first check. If that comes late, after a slow comparison
+// or a replica's death, they still get the time to become quiet.
+func (p *repair) isWaitOver(ctx context.Context, m *mover) bool {
+	deadline, hasDeadline := ctx.Deadline()
+	isShortOfTime := hasDeadline && time.Until(deadline) < resendReserve
+
+	return m.since(m.loss.NoticedAt) > maxGroupsWait && (m.since(p.firstCheckAt) > settleTimeout || isShortOfTime)
 }
 
 // awaits reports whether the hold has to wait for a group.
@@ -181,8 +201,6 @@ func (m *mover) awaits(at position) bool {
 	age := m.since(m.loss.NoticedAt)
 
 	switch {
-	case age > maxGroupsWait:
-		return false
 	case !m.isRunning(at):
 		return age < reconnectTimeout
 	case age < reconnectTimeout && (!at.truncation.Refilled || !at.isConnected()):

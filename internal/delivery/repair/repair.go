@@ -33,6 +33,8 @@ type repair struct {
 	late bool
 	// checkpointAt is the time of a checkpoint that has survived; zero: none.
 	checkpointAt time.Time
+	// firstCheckAt is when this repair had first checked the groups; zero: not yet.
+	firstCheckAt time.Time
 	// own lists the broker's queues of the service's topics.
 	own []topicQueue
 	// resent has the times at which the resent messages were first delivered.

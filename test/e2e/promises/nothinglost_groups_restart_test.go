@@ -103,6 +103,46 @@ func TestNothingLostBehindProxyRepeatsNoBacklog(t *testing.T) {
 	}
 }
 
+// TestNothingLostInLateRepairRepeatsNoBacklog: the only replica dies when it has
+// noticed the loss, and returns after the hold's usual limit. The group gets the
+// messages that have waited for the repair only once.
+func TestNothingLostInLateRepairRepeatsNoBacklog(t *testing.T) {
+	t.Parallel()
+	const name = "running"
+	g := newGroupLoss(t, true)
+	g.start(name)
+	g.deliver(6)
+
+	end := g.logEnd()
+	g.deliver(6)
+	g.sendForeign(5) // so that the resent messages do not refill the queue
+	g.awaitSaved(name)
+
+	g.stack.Broker(0).Kill()
+	for range 12 {
+		g.Publish(`'key', 'new'`)
+	}
+	g.cut(end)
+	await.True(t, time.Minute, "the service notices the restart", func() bool {
+		return g.Value(`SELECT count(*) FROM txsvc.brokers WHERE comparing`) == 1
+	})
+	g.service.Kill()
+	await.True(t, 2*time.Minute, "the hold is a minute old", func() bool {
+		return g.Value(`SELECT count(*) FROM txsvc.brokers WHERE noticed_at < now() - interval '1 minute'`) == 1
+	})
+
+	g.service = g.Start()
+	g.assertConsumed(name)
+	await.True(t, 2*time.Minute, "the service leaves the group alone", func() bool {
+		return g.Value(`SELECT count(*) FROM txsvc.losses WHERE cuts = '[]'`) == 1
+	})
+	g.awaitOffsets(24, name)
+
+	if got := len(g.groups.Messages(name)); got != 24+5+6 {
+		t.Errorf("got %d deliveries, want 24 messages, 5 foreign ones and 6 repeats of the erased ones", got)
+	}
+}
+
 // startBehindProxy starts a proxy, and groups that read through it.
 func (g *groupLoss) startBehindProxy(names ...string) *rig.Proxy {
 	g.T.Helper()
