@@ -340,7 +340,7 @@ func TestConsumerAtTheHoldsLimitIsMoved(t *testing.T) {
 // TestLateRepairRepeatsNoBacklog: the service first sees the group near the hold's
 // limit or after it, as it does after a slow comparison.
 func TestLateRepairRepeatsNoBacklog(t *testing.T) {
-	for _, delay := range []time.Duration{55 * time.Second, 2 * time.Minute} {
+	for _, delay := range []time.Duration{55 * time.Second, 100 * time.Second} {
 		withGroup(t, func(w *groupWorld) {
 			w.show(3600, "a", "b")
 			time.Sleep(delay)
@@ -359,25 +359,35 @@ func TestLateRepairRepeatsNoBacklog(t *testing.T) {
 
 // TestLateRepairEndsItsHold: the group never becomes quiet.
 func TestLateRepairEndsItsHold(t *testing.T) {
-	for name, tc := range map[string]struct{ timeLeft, want time.Duration }{
-		"in time":                     {timeLeft: maxRepairTime, want: 20 * time.Second},
-		"the resends need their time": {timeLeft: 65 * time.Second, want: 5 * time.Second},
+	for delay, want := range map[time.Duration]time.Duration{
+		70 * time.Second:  90 * time.Second,
+		110 * time.Second: 2 * time.Minute,
+		3 * time.Minute:   3 * time.Minute,
 	} {
 		withGroup(t, func(w *groupWorld) {
 			w.onCheck = func(age time.Duration) { w.show(3590, fmt.Sprint("started at ", age)) }
-			w.truncate(10)
-			time.Sleep(2 * time.Minute)
+			time.Sleep(delay)
 
-			ctx, cancel := context.WithTimeout(w.t.Context(), tc.timeLeft)
-			defer cancel()
-			began := time.Now()
-			_, err := w.newReconciler().Repair(ctx, w.known)
-
-			if got := time.Since(began).Truncate(5 * time.Second); err != nil || got != tc.want {
-				t.Errorf("%s: got %v after %s, want no error after %s", name, err, got, tc.want)
+			if got := w.lose(10).Truncate(5 * time.Second); got != want {
+				t.Errorf("after a delay of %s: got a hold of %s, want %s", delay, got, want)
 			}
 		})
 	}
+}
+
+// TestFailedHoldMovesGroupAgain: another replica gives up while this one waits for the
+// group. The consumer has missed its reset, and new messages cover its old position.
+func TestFailedHoldMovesGroupAgain(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.onCheck = func(time.Duration) { w.holdEnded = len(w.moves) > 0 }
+		w.show(3600, "a")
+		w.lose(10)
+		w.assertMoves(reset)
+
+		w.show(3690, "a")
+		w.review(time.Minute)
+		w.assertMoves(reset)
+	})
 }
 
 // TestStableGroupSurvivesRestart: its consumers are the same after the next restart.

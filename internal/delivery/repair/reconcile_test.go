@@ -28,6 +28,7 @@ type world struct {
 	hidden      int           // the last messages are not in the queue before an index probe
 	denied      bool
 	gone        bool
+	holdEnded   bool // another replica has given up
 
 	connection atomic.Uint64
 	onRead     func()
@@ -187,6 +188,10 @@ func (w *world) OpenLosses(ctx context.Context) ([]txn.Loss, error) { return w.L
 
 func (w *world) LossesOf(context.Context, string, time.Time) ([]txn.Loss, error) {
 	return []txn.Loss{w.recorded}, nil
+}
+
+func (w *world) TouchIncarnation(context.Context, string, string, time.Time) (txn.KnownBroker, error) {
+	return txn.KnownBroker{Comparing: !w.holdEnded}, nil
 }
 
 func (w *world) RecordLoss(_ context.Context, l *txn.Loss) error {

@@ -25,9 +25,9 @@ const (
 
 	maxGroupsWait = reconnectTimeout + settleTimeout
 
-	// resendReserve is the end of a repair's time in which it waits no longer than
-	// maxGroupsWait. A repair that runs out of time does not keep the order.
-	resendReserve = time.Minute
+	// maxLateWait leaves each replica a minute for the resends, because a repair that
+	// runs out of time does not keep their order.
+	maxLateWait = maxRepairTime - time.Minute
 )
 
 // protectGroups checks the consumer groups while the broker's messages are
@@ -112,6 +112,16 @@ func (p *repair) awaitGroups(ctx context.Context, candidates []*candidate) error
 	session := Session{p.known, p.broker.connection}
 	pass := func(m *mover) error { return p.checkDuringHold(ctx, m, candidates) }
 	for {
+		// Another replica may have given up. New messages follow the truncations then,
+		// and Review takes the groups over.
+		known, err := p.reconciler.ports.Store.TouchIncarnation(ctx, p.known.Name, p.known.Incarnation, time.Now())
+		if err != nil {
+			return err
+		}
+		if !known.Comparing {
+			return nil
+		}
+
 		if _, err := p.reconciler.withLoss(ctx, &p.loss, session, pass); err != nil {
 			return err
 		}
@@ -173,23 +183,20 @@ func (p *repair) checkDuringHold(ctx context.Context, m *mover, candidates []*ca
 	}
 
 	if p.firstCheckAt.IsZero() {
-		p.firstCheckAt = p.comparison.now()
+		p.firstCheckAt = time.Now()
 	}
-	if p.isWaitOver(ctx, m) || !slices.ContainsFunc(groups, m.awaits) {
+	if p.isWaitOver(m) || !slices.ContainsFunc(groups, m.awaits) {
 		m.endWait(ctx, groups)
 	}
 	return nil
 }
 
-// isWaitOver reports whether the wait for the groups has reached its limit.
-//
-// All consumers are new to the first check. If that comes late, after a slow comparison
-// or a replica's death, they still get the time to become quiet.
-func (p *repair) isWaitOver(ctx context.Context, m *mover) bool {
-	deadline, hasDeadline := ctx.Deadline()
-	isShortOfTime := hasDeadline && time.Until(deadline) < resendReserve
-
-	return m.since(m.loss.NoticedAt) > maxGroupsWait && (m.since(p.firstCheckAt) > settleTimeout || isShortOfTime)
+// isWaitOver reports whether the wait for the groups has reached its limit. After a
+// slow comparison or a replica's death, the first check is late. The consumers that
+// it finds still get the time to become quiet.
+func (p *repair) isWaitOver(m *mover) bool {
+	age := m.since(m.loss.NoticedAt)
+	return age > maxLateWait || age > maxGroupsWait && time.Since(p.firstCheckAt) > settleTimeout
 }
 
 // awaits reports whether the hold has to wait for a group.

@@ -33,7 +33,7 @@ type repair struct {
 	late bool
 	// checkpointAt is the time of a checkpoint that has survived; zero: none.
 	checkpointAt time.Time
-	// firstCheckAt is when this repair had first checked the groups; zero: not yet.
+	// firstCheckAt is when this repair had first checked the groups, by the local clock; zero: not yet.
 	firstCheckAt time.Time
 	// own lists the broker's queues of the service's topics.
 	own []topicQueue

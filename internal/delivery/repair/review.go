@@ -192,6 +192,8 @@ func (m *mover) watchGroups(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	m.releaseHeld(ctx, groups)
 	if err := m.checkGroups(ctx, groups); err != nil {
 		return err
 	}
@@ -231,13 +233,25 @@ func (m *mover) openTruncations(ctx context.Context) ([]*candidate, error) {
 
 	open := make([]*candidate, len(loss.Truncations))
 	for i := range loss.Truncations {
-		t := &loss.Truncations[i]
-		if t.State == txn.TruncationHeld { // the repair has given up, so new messages came first
-			t.State = txn.TruncationReleased
-			t.Refilled = false
-		}
-		open[i] = &candidate{Truncation: *t}
+		open[i] = &candidate{Truncation: loss.Truncations[i]}
 	}
 
 	return open, nil
+}
+
+// releaseHeld ends the wait of a repair that has given up, so that new messages came first.
+func (m *mover) releaseHeld(ctx context.Context, groups []position) {
+	for i := range m.loss.Truncations {
+		if t := &m.loss.Truncations[i]; t.State == txn.TruncationHeld {
+			t.State = txn.TruncationReleased
+			t.Refilled = false
+		}
+	}
+
+	for _, at := range groups {
+		if s := m.load(at); s != nil && at.truncation.isHeld() { // the candidate still has the old state
+			m.advance(s, eventHoldFailed)
+			m.save(ctx, s)
+		}
+	}
 }

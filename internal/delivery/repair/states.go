@@ -57,6 +57,7 @@ const (
 	eventHiddenPull   event = "hidden pull"   // the group has pulled without a connection
 	eventResetTaken   event = "reset taken"   // no reset waits in the broker any more
 	eventHoldEnded    event = "hold ended"    // messages follow the truncation from now on
+	eventHoldFailed   event = "hold failed"   // they have followed it before the wait for the groups ended
 	eventLowered      event = "lowered"       // the broker has carried out actionLower
 	eventLowerRefused event = "lower refused" // the broker has refused actionLower
 	eventOverruled    event = "overruled"     // actionLower has met the reset of an operator
@@ -137,6 +138,10 @@ func nextState(g txn.WatchedGroup, o observation) (txn.WatchedGroup, action) {
 		t.restartQuietTime() // an older client can still report its old position
 	case eventHoldEnded:
 		due = t.onHoldEnded()
+	case eventHoldFailed:
+		if o.isConnected() { // a consumer that has missed its reset is not beyond the end any more
+			t.putAtRisk()
+		}
 	case eventLowered, eventLowerRefused:
 		due = t.onLowerAnswered()
 	case eventOverruled:
