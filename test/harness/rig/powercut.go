@@ -147,6 +147,9 @@ func CutLog(s *devstack.Stack, i int, offset int64) ([]remoting.Message, error) 
 
 	// The kill may have torn the last record, which no consumer has seen then.
 	lost, _ := remoting.DecodeMessages(records)
+	if last := len(lost) - 1; last >= 0 && lost[last].Torn {
+		return lost[:last], nil
+	}
 	return lost, nil
 }
 

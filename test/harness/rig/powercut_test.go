@@ -4,6 +4,9 @@ package rig_test
 
 import (
 	"context"
+	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
@@ -41,6 +44,42 @@ func TestCutAtFlushedLogEndErasesOnlyTheLastCommit(t *testing.T) {
 	}
 	if got := erased[0]; got.Topic != topic || string(got.Body) != "last" {
 		t.Errorf("got %q in topic %s, want %q in %s", got.Body, got.Topic, "last", topic)
+	}
+}
+
+// The fault suite would take a record without its TX_ID for a ghost.
+func TestCutLeavesATornLastRecordOut(t *testing.T) {
+	const topic = "torn"
+
+	s := stacktest.Private(t, devstack.Options{})
+	mq := connect(t, s)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(mq.Admin().CreateTopic(t.Context(), topic, 1))
+
+	start, err := rig.LogEnd(s, 0)
+	must(err)
+	for _, body := range []string{"whole", "torn"} {
+		_, err := mq.Sender().Send(t.Context(), devstack.BrokerName(0), &remoting.SendRequest{Topic: topic, Body: []byte(body)})
+		must(err)
+	}
+
+	s.Broker(0).Kill()
+	end, err := rig.LogEnd(s, 0)
+	must(err)
+	path := filepath.Join(s.Dir(), "rocketmq", devstack.BrokerName(0), "store", "commitlog", "00000000000000000000")
+	log, err := os.OpenFile(path, os.O_WRONLY, 0)
+	must(err)
+	_, err = log.WriteAt(make([]byte, 8), end-8)
+	must(errors.Join(err, log.Close()))
+
+	erased, err := rig.CutLog(s, 0, start)
+	if err != nil || len(erased) != 1 || string(erased[0].Body) != "whole" {
+		t.Errorf("got %d erased messages and the error %v, want only the whole one", len(erased), err)
 	}
 }
 
